@@ -78,7 +78,7 @@ type matrix struct {
 // matrices returns the matrices of a layer, as the model multiplies with them.
 func matrices(c config.Config) []matrix {
 	q, kv := c.Heads*c.HeadDim, c.KVHeads*c.HeadDim
-	return []matrix{{"qkv", q + 2*kv, c.Hidden}, {"out", c.Hidden, q}, {"inner", c.InnerCols(), c.Hidden}, {"down", c.Hidden, c.MLP}}
+	return []matrix{{"qkv", q + 2*kv, c.Hidden}, {"out", c.Hidden, q}, {"inner", config.Layer{MLP: c.MLP, Gated: c.Gated}.InnerCols(), c.Hidden}, {"down", c.Hidden, c.MLP}}
 }
 
 // productSeconds is the length of a round, in which a product is called as often as possible.

@@ -1,6 +1,8 @@
 package model
 
 import (
+	"slices"
+
 	"github.com/skein-ml/skein/device"
 	"github.com/skein-ml/skein/model/config"
 )
@@ -9,7 +11,7 @@ import (
 type activations struct {
 	final  device.Tensor // [N, C] the last layer's output
 	stats  device.Tensor // [N, S] of the final norm
-	layers []layerActs   // one per layer, or one that all layers share; with selective checkpointing they share only inner
+	layers []layerActs   // by layer; layers share the memory of what checkpointing does not keep
 	input  []device.Tensor
 	lora   []device.Tensor // by layer: x·Aᵀ of all its adapters [N, ranks], whatever checkpointing keeps; none without adapters
 }
@@ -31,7 +33,7 @@ type layerActs struct {
 // scratch is memory that one layer uses while it is computed. Its contents are not needed afterwards.
 type scratch struct {
 	c1, c2 device.Tensor // [N, C]
-	f      device.Tensor // [N, F]; none if all layers have experts
+	f      device.Tensor // [N, F]; none in a layer without an MLP
 	q      device.Tensor // [N, Q]
 	dqkv   device.Tensor // [N, Q+2K]
 	dqk    device.Tensor // [N, Q+K] gradients before the norm on queries and keys, else none
@@ -49,34 +51,73 @@ type scratch struct {
 	experts expertScratch
 }
 
-// kept is the number of layers whose activations are held at once. Those before the first layer to which the backward
-// comes use the memory of that layer.
-func (m *Model) kept() int {
-	if m.opt.ForwardOnly || m.opt.Checkpointing == CheckpointFull {
-		return 1
+// keptSpecs lists the activations of a layer that only full checkpointing computes again.
+func (m *Model) keptSpecs(l config.Layer, x *layerActs) []tensorSpec {
+	c, n, dt := m.cfg, m.rows(), m.opt.DType
+	list := []tensorSpec{{&x.qkv, dt, n, l.MixerInCols()}, {&x.o, dt, n, l.MixerOutCols()},
+		{&x.stats1, device.F32, n, m.statsCols()}, {&x.stats2, device.F32, n, m.statsCols()}}
+	if !c.Parallel {
+		list = append(list, tensorSpec{&x.mid, dt, n, c.Hidden})
 	}
-	return max(1, m.cfg.Layers-m.first)
+	for _, after := range []struct {
+		p    normParts
+		kept *branch
+	}{{m.weights.layers[0].attnAfter, &x.attn}, {m.weights.layers[0].mlpAfter, &x.mlp}} {
+		if !after.p.none() {
+			list = append(list, tensorSpec{&after.kept.out, dt, n, c.Hidden}, tensorSpec{&after.kept.stats, device.F32, n, m.statsCols()})
+		}
+	}
+	return append(list, m.attentionSpecs(l, x)...)
+}
+
+// innerSpecs lists the activations of a layer that selective checkpointing computes again too.
+func (m *Model) innerSpecs(l config.Layer, x *layerActs) (list []tensorSpec) {
+	if l.MLP > 0 {
+		list = append(list, tensorSpec{&x.inner, m.opt.DType, m.rows(), l.InnerCols()})
+	}
+	if l.Experts {
+		list = append(list, m.expertSpecs(&x.experts)...)
+	}
+	return list
+}
+
+// scratchSpecs lists the scratch tensors that depend on a layer's shape.
+func (m *Model) scratchSpecs(l config.Layer, x *scratch) (list []tensorSpec) {
+	n, dt := m.rows(), m.opt.DType
+	if l.MLP > 0 {
+		list = append(list, tensorSpec{&x.f, dt, n, l.MLP})
+	}
+	if l.Experts {
+		list = append(list, m.expertScratchSpecs(&x.experts)...)
+	}
+	if !m.opt.ForwardOnly {
+		list = append(list, tensorSpec{&x.q, dt, n, l.MixerOutCols()}, tensorSpec{&x.dqkv, dt, n, l.MixerInCols()})
+	}
+	return append(list, m.attentionScratchSpecs(l, x)...)
 }
 
 func (m *Model) newScratch() error {
 	c, n, dt := m.cfg, m.rows(), m.opt.DType
-	q, kv := c.Heads*c.HeadDim, c.KVHeads*c.HeadDim
 	x := &m.scratch
 	list := []tensorSpec{{&x.c1, dt, n, c.Hidden}, {&x.c2, dt, n, c.Hidden}}
-	list = append(list, m.scratchSpecs(x)...)
 	if c.Parallel {
 		list = append(list, tensorSpec{&x.side, dt, n, c.Hidden})
-	}
-	if !m.opt.ForwardOnly {
-		list = append(list, tensorSpec{&x.q, dt, n, q}, tensorSpec{&x.dqkv, dt, n, q + 2*kv})
-		if c.QKNorm != config.NoNorm {
-			list = append(list, tensorSpec{&x.dqk, dt, n, q + kv})
-		}
 	}
 	if err := m.mem.tensors(device.KindActivations, list); err != nil {
 		return err
 	}
+	m.layerScratch = slices.Repeat([]scratch{*x}, c.Layers)
+	if err := share(&m.mem, m.layers, m.layerScratch, m.scratchSpecs); err != nil {
+		return err
+	}
 	return m.newLowScratch()
+}
+
+// scratchOf views the first n rows of the scratch in the shape of layer i.
+func (m *Model) scratchOf(i, n int) scratch {
+	x := m.layerScratch[i]
+	x.dh = m.scratch.dh
+	return x.rows(n)
 }
 
 // newLowScratch allocates the scratch of adapters, if the model has any.
@@ -122,20 +163,15 @@ func (m *Model) growWorkspace() error {
 
 // workspaceNeed is the size of the workspace in bytes.
 func (m *Model) workspaceNeed() int64 {
-	c, dt := m.cfg, m.opt.DType
-	q := c.Heads * c.HeadDim
-	base := device.Shape{
-		Rows: m.rows(), Seq: m.opt.SeqLen, DT: dt,
-		Heads: c.Heads, KVHeads: c.KVHeads, HeadDim: c.HeadDim, DocTokensMax: m.opt.SeqLen,
+	c := m.cfg
+	base := device.Shape{Rows: m.rows(), Seq: m.opt.SeqLen, DT: m.opt.DType, DocTokensMax: m.opt.SeqLen, Forms: m.productForms()}
+	if m.lora != nil {
+		base.Thin = m.lora.widest
 	}
 	need := m.expertsNeed()
-	forms := m.productForms()
 	ask := func(op device.Op, in, out int) {
 		sh := base
-		sh.In, sh.Out, sh.Forms = in, out, forms
-		if m.lora != nil {
-			sh.Thin = m.lora.widest
-		}
+		sh.In, sh.Out = in, out
 		need = max(need, m.dev.Need(op, sh))
 	}
 	products := func(list ...product) {
@@ -147,19 +183,16 @@ func (m *Model) workspaceNeed() int64 {
 			}
 		}
 	}
-	layer := m.products()
-	products(layer[:]...)
-	forms = 0 // the head is too large to be packed for one product
+	products(m.allProducts()...)
+	base.Forms = 0 // the head is too large to be packed for one product
 	products(append(m.lora.products(), product{config.Head, c.Vocab, c.Hidden})...)
-	ask(device.OpAttention, q, q)
 	ask(device.OpHeadLoss, c.Hidden, c.Vocab)
 	if !m.opt.ForwardOnly {
-		ask(device.OpAttentionGrad, q, q)
 		ask(m.normGradOp(), c.Hidden, c.Hidden)
-		if c.QKNorm != config.NoNorm {
-			ask(device.OpNormGrad, q, q)
-		}
-		ask(device.OpEmbedGrad, max(c.Hidden, c.KVHeads*c.HeadDim), c.Vocab)
+		ask(device.OpEmbedGrad, max(c.Hidden, m.widest(config.Layer.KeyCols)), c.Vocab)
+	}
+	for _, l := range c.LayerShapes() {
+		need = max(need, m.attentionNeed(l, base))
 	}
 	return need
 }

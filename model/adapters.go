@@ -68,8 +68,9 @@ type lowRankGrads struct {
 func (l *lowRank) none() bool { return l == nil || l.a == nil }
 
 // productOf returns the product of a layer to which a module belongs, and the module's first column there.
-func (m *Model) productOf(r config.Role) (product, column int) {
-	q, kv := m.cfg.Heads*m.cfg.HeadDim, m.cfg.KVHeads*m.cfg.HeadDim
+func (m *Model) productOf(layer int, r config.Role) (product, column int) {
+	l := m.layers[layer]
+	q, kv := l.QueryCols(), l.KeyCols()
 	switch r {
 	case config.Query:
 		return productQKV, 0
@@ -80,7 +81,7 @@ func (m *Model) productOf(r config.Role) (product, column int) {
 	case config.Output:
 		return productOut, 0
 	case config.Up:
-		return productInner, m.cfg.MLP
+		return productInner, l.MLP
 	case config.Inner:
 		return productInner, 0
 	default:
@@ -140,9 +141,9 @@ func (m *Model) newAdapters() error {
 func (m *Model) eachProduct(f func(layer, product int, modules []adapter.Module) error) error {
 	for rest := m.lora.modules; len(rest) > 0; {
 		layer, n := rest[0].Layer, 1
-		product, _ := m.productOf(rest[0].Role)
+		product, _ := m.productOf(layer, rest[0].Role)
 		for ; n < len(rest) && rest[n].Layer == layer; n++ {
-			if p, _ := m.productOf(rest[n].Role); p != product {
+			if p, _ := m.productOf(layer, rest[n].Role); p != product {
 				break
 			}
 		}
@@ -176,7 +177,7 @@ func (m *Model) newLowRank(layer, product int, modules []adapter.Module) error {
 		if err != nil {
 			return err
 		}
-		_, column := m.productOf(x.Role)
+		_, column := m.productOf(layer, x.Role)
 		part := lowRankPart{b: b, scale: float32(x.Scale), out: column, at: ranks, place: placeOfModule(x.Name)}
 		if m.masks != nil && m.opt.Adapter.Dropout > 0 {
 			if part.a, err = add(l.view(l.flat, x.A(), x.Rank)); err != nil {

@@ -28,7 +28,7 @@ type directed struct {
 }
 
 func (m *Model) newDirections(w *lowRank, modules []adapter.Module) error {
-	p, d := m.products()[w.product], &directions{}
+	p, d := m.products(w.layer)[w.product], &directions{}
 	err := m.mem.tensors(device.KindWeights, []tensorSpec{{&d.scale, device.F32, 1, p.out}, {&d.unit, device.F32, 1, p.out},
 		{&d.whole, device.F32, 1, p.out}, {&d.now, device.F32, 1, p.out}})
 	if err != nil {
@@ -50,7 +50,7 @@ func (m *Model) deltaRows() int { return min(m.rows(), 128) }
 // newDirectionScratch allocates the scratch of DoRA or IA3.
 func (m *Model) newDirectionScratch() error {
 	out, in := 0, 0
-	for _, p := range m.products() {
+	for _, p := range m.allProducts() {
 		out, in = max(out, p.out), max(in, p.in)
 	}
 	x := &m.scratch
@@ -82,7 +82,7 @@ func (m *Model) direct(s device.Stream, layer int) {
 		if l.none() {
 			continue
 		}
-		p := m.products()[i]
+		p := m.products(layer)[i]
 		w := m.layout.view(m.weights.flat, part{layer + 1, p.role, false}, p.out)
 		for _, x := range l.dora.parts {
 			m.directPart(s, l, x, w)

@@ -75,36 +75,22 @@ func (m *Model) repackExperts(s device.Stream, w *expertWeights) {
 	m.packAll(s, w.down...)
 }
 
-// innerSpecs lists the activations of MLPs or experts that [activations].layers[i] has: of both if several layers share
-// them.
-func (m *Model) innerSpecs(i int, x *layerActs) (list []tensorSpec) {
+// expertSpecs lists the activations that a layer with experts keeps of them.
+func (m *Model) expertSpecs(x *expertActs) []tensorSpec {
 	c, n, dt := m.cfg, m.rows(), m.opt.DType
-	shared := m.kept() == 1 || m.opt.Checkpointing == CheckpointSelective || i == 0 && m.first > 0
-	i = min(i+m.first, c.Layers-1)
-	if !c.ExpertsAt(i) || shared && c.HasDense() {
-		list = append(list, tensorSpec{&x.inner, dt, n, c.InnerCols()})
-	}
-	if c.ExpertsAt(i) || shared && c.Experts > 0 {
-		slots, r := n*c.TokenExperts, &x.experts.routing
-		list = append(list, tensorSpec{&x.experts.p, device.F32, n, c.Experts}, tensorSpec{&x.experts.inner, dt, slots, 2 * c.ExpertMLP},
-			tensorSpec{&r.Rows, device.I32, 1, slots}, tensorSpec{&r.Starts, device.I32, 1, c.Experts + 1},
-			tensorSpec{&r.Slots, device.I32, 1, slots}, tensorSpec{&r.Shares, device.F32, 1, slots})
-	}
-	return list
+	slots, r := n*c.TokenExperts, &x.routing
+	return []tensorSpec{{&x.p, device.F32, n, c.Experts}, {&x.inner, dt, slots, 2 * c.ExpertMLP},
+		{&r.Rows, device.I32, 1, slots}, {&r.Starts, device.I32, 1, c.Experts + 1},
+		{&r.Slots, device.I32, 1, slots}, {&r.Shares, device.F32, 1, slots}}
 }
 
-// scratchSpecs lists the scratch tensors of MLPs and of experts.
-func (m *Model) scratchSpecs(x *scratch) (list []tensorSpec) {
+// expertScratchSpecs lists the scratch tensors of experts.
+func (m *Model) expertScratchSpecs(e *expertScratch) []tensorSpec {
 	c, n, dt := m.cfg, m.rows(), m.opt.DType
-	if c.HasDense() {
-		list = append(list, tensorSpec{&x.f, dt, n, c.MLP})
-	}
-	if c.Experts > 0 {
-		slots, e := n*c.TokenExperts, &x.experts
-		list = append(list, tensorSpec{&e.c, dt, slots, c.Hidden}, tensorSpec{&e.f, dt, slots, c.ExpertMLP})
-		if !m.opt.ForwardOnly {
-			list = append(list, tensorSpec{&e.df, dt, slots, c.ExpertMLP}, tensorSpec{&e.dLogits, dt, n, c.Experts}, tensorSpec{&e.dShares, device.F32, 1, slots})
-		}
+	slots := n * c.TokenExperts
+	list := []tensorSpec{{&e.c, dt, slots, c.Hidden}, {&e.f, dt, slots, c.ExpertMLP}}
+	if !m.opt.ForwardOnly {
+		list = append(list, tensorSpec{&e.df, dt, slots, c.ExpertMLP}, tensorSpec{&e.dLogits, dt, n, c.Experts}, tensorSpec{&e.dShares, device.F32, 1, slots})
 	}
 	return list
 }

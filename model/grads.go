@@ -68,7 +68,7 @@ func (m *Model) layerGrads(g *Grads, bucket int) (v layerGrads) {
 		*p = m.normGrads(g.Flat, bucket, r)
 		return nil
 	})
-	for i, p := range m.products() {
+	for i, p := range m.products(bucket - 1) {
 		v.products[i] = m.gradParts(g.Flat, bucket, p)
 	}
 	v.experts = m.expertMatrices(m.gradLayout(), g.Flat, bucket)

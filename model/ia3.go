@@ -18,7 +18,7 @@ func (l *lowRank) scaled() bool { return l != nil && l.ia3 != nil && !l.ia3.ofIn
 
 // newFactors makes the factors beside one product of a layer.
 func (m *Model) newFactors(w *lowRank, modules []adapter.Module) error {
-	f, p := &factors{ofInput: modules[0].FactorsOfInput()}, m.products()[w.product]
+	f, p := &factors{ofInput: modules[0].FactorsOfInput()}, m.products(w.layer)[w.product]
 	cols := p.out
 	if f.ofInput {
 		cols = p.in
@@ -30,7 +30,7 @@ func (m *Model) newFactors(w *lowRank, modules []adapter.Module) error {
 	m.dev.Fill(s, f.scale, 1)
 	m.dev.Fill(s, f.one, 1)
 	for _, x := range modules {
-		_, column := m.productOf(x.Role)
+		_, column := m.productOf(x.Layer, x.Role)
 		f.first = append(f.first, column)
 		f.changes = append(f.changes, m.lora.view(m.lora.flat, x.Factors(), 1))
 	}
@@ -76,7 +76,7 @@ func (m *Model) inputFactorsBackward(s device.Stream, x, dy device.Tensor, w dev
 // outputFactorsBackward adds the gradients of the factors on a product of x with W, and returns that at the product, which
 // it computes again.
 func (m *Model) outputFactorsBackward(s device.Stream, dy, x device.Tensor, w device.Weight, l *lowRank, g *lowRankGrads) device.Tensor {
-	bias, _ := m.weights.layers[l.layer].of(m.products()[l.product].role)
+	bias, _ := m.weights.layers[l.layer].of(m.products(l.layer)[l.product].role)
 	y := m.scratch.directed.RowRange(0, x.Rows).ColRange(0, dy.Cols)
 	m.dev.Linear(s, y, x, w, device.Epilogue{Bias: *bias}, m.ws)
 	m.factorsBackward(s, y, dy, &l.ia3.columnFactors, g.change)

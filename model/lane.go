@@ -1,6 +1,10 @@
 package model
 
-import "github.com/skein-ml/skein/device"
+import (
+	"slices"
+
+	"github.com/skein-ml/skein/device"
+)
 
 // lane is the memory of one micro-batch while several run together, layer by layer: its inputs, the activations that
 // its forward keeps for its backward, and the gradient of its residual stream. All lanes share weights, scratch and
@@ -44,42 +48,40 @@ func (m *Model) enter(at int) {
 	m.scratch.dh = m.now.dh
 }
 
-// newActivations allocates the activations that a lane keeps. Those that checkpointing computes again are shared;
-// lane 0 has them.
-func (m *Model) newActivations(l *lane) error {
-	c, n, dt := m.cfg, m.rows(), m.opt.DType
-	q, kv := c.Heads*c.HeadDim, c.KVHeads*c.HeadDim
-	a, first := &l.acts, &m.lanes[0].acts
-	a.layers = make([]layerActs, m.kept())
-	a.input = make([]device.Tensor, c.Layers)
-	list := []tensorSpec{{&a.stats, device.F32, n, m.statsCols()}, {&l.loss, device.F64, 1, 1}, {&l.dh, dt, n, c.Hidden}}
-	if m.opt.Checkpointing == CheckpointFull && a != first {
-		copy(a.layers, first.layers)
-	} else {
-		for i := range a.layers {
-			x := &a.layers[i]
-			if m.opt.Checkpointing != CheckpointSelective || a == first && i == 0 {
-				list = append(list, m.innerSpecs(i, x)...)
-			}
-			list = append(list,
-				tensorSpec{&x.qkv, dt, n, q + 2*kv}, tensorSpec{&x.o, dt, n, q}, tensorSpec{&x.lse, device.F32, c.Heads, n},
-				tensorSpec{&x.stats1, device.F32, n, m.statsCols()}, tensorSpec{&x.stats2, device.F32, n, m.statsCols()})
-			if x.mid = m.scratch.side; !c.Parallel {
-				list = append(list, tensorSpec{&x.mid, dt, n, c.Hidden})
-			}
-			for _, after := range []struct {
-				p    normParts
-				kept *branch
-			}{{m.weights.layers[0].attnAfter, &x.attn}, {m.weights.layers[0].mlpAfter, &x.mlp}} {
-				if !after.p.none() {
-					list = append(list, tensorSpec{&after.kept.out, dt, n, c.Hidden}, tensorSpec{&after.kept.stats, device.F32, n, m.statsCols()})
-				}
-			}
-			if sq, sk := m.qkStats(); sq > 0 {
-				list = append(list, tensorSpec{&x.qk, dt, n, q + kv}, tensorSpec{&x.statsQ, device.F32, n * sq, 1}, tensorSpec{&x.statsK, device.F32, n * sk, 1})
-			}
+// newLayerActs allocates the activations of a lane's layers that specs lists. If checkpointing computes them again, all layers of
+// all lanes share them, and lane 0 has them. Else the layers before the first one to which a backward comes use the memory of
+// that layer.
+func (m *Model) newLayerActs(l *lane, specs layerSpecs[layerActs], again bool) error {
+	all := l.acts.layers
+	if again && l != m.lanes[0] {
+		for i := range all {
+			borrow(m.layers[i], &all[i], &m.lanes[0].acts.layers[i], specs)
 		}
+		return nil
 	}
+	n := min(m.first+1, len(all))
+	if again || m.opt.ForwardOnly {
+		n = len(all)
+	}
+	err := share(&l.mem, m.layers[:n], all[:n], specs)
+	for i := n; i < len(all) && err == nil; i++ {
+		err = l.mem.tensors(device.KindActivations, specs(m.layers[i], &all[i]))
+	}
+	return err
+}
+
+// newActivations allocates the activations that a lane keeps.
+func (m *Model) newActivations(l *lane) error {
+	c, n, dt, a := m.cfg, m.rows(), m.opt.DType, &l.acts
+	a.layers = slices.Repeat([]layerActs{{mid: m.scratch.side}}, c.Layers)
+	a.input = make([]device.Tensor, c.Layers)
+	if err := m.newLayerActs(l, m.keptSpecs, m.opt.Checkpointing == CheckpointFull); err != nil {
+		return err
+	}
+	if err := m.newLayerActs(l, m.innerSpecs, m.opt.Checkpointing != CheckpointNone); err != nil {
+		return err
+	}
+	list := []tensorSpec{{&a.stats, device.F32, n, m.statsCols()}, {&l.loss, device.F64, 1, 1}, {&l.dh, dt, n, c.Hidden}}
 	if !m.opt.ForwardOnly {
 		list = append(list, tensorSpec{&a.final, dt, n, c.Hidden})
 		for i := range a.input {
@@ -89,14 +91,6 @@ func (m *Model) newActivations(l *lane) error {
 	}
 	if err := l.mem.tensors(device.KindActivations, list); err != nil {
 		return err
-	}
-	for i := range a.layers {
-		if a.layers[i].inner.IsZero() {
-			a.layers[i].inner = first.layers[0].inner
-		}
-		if a.layers[i].experts.p.IsZero() {
-			a.layers[i].experts = first.layers[0].experts
-		}
 	}
 	if m.opt.ForwardOnly { // nothing is kept for a backward, so two buffers in turn hold the residual stream
 		for i := range a.input {

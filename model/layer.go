@@ -26,7 +26,7 @@ func (m *Model) layerForward(s device.Stream, b batchView, i int, a layerActs, r
 
 // layerForwardWith is layerForward with a function of the caller's that computes attention.
 func (m *Model) layerForwardWith(s device.Stream, b batchView, i int, a layerActs, r residual, attend func(o, q, k, v device.Tensor)) {
-	w, x := &m.weights.layers[i], m.scratch.rows(b.n)
+	w, x := &m.weights.layers[i], m.scratchOf(i, b.n)
 	read := m.norm(s, x.c1, a.stats1, r.in, w.attn)
 	m.linear(s, a.qkv, read, w.qkv, w.qkvBias, &w.lora[productQKV])
 	q, k, v := m.heads(s, b, i, a)
@@ -50,7 +50,7 @@ func (m *Model) layerForwardWith(s device.Stream, b batchView, i int, a layerAct
 
 // mlpInner computes the first product of the MLP or of the experts.
 func (m *Model) mlpInner(s device.Stream, b batchView, i int, a layerActs, in device.Tensor) {
-	w, x := &m.weights.layers[i], m.scratch.rows(b.n)
+	w, x := &m.weights.layers[i], m.scratchOf(i, b.n)
 	read := m.mlpInput(s, x, w, a, in)
 	if w.experts != nil {
 		m.expertsInner(s, x, w.experts, a.experts, read)
@@ -76,7 +76,7 @@ func (m *Model) mlpInput(s device.Stream, x scratch, w *layerWeights, a layerAct
 // input and adds the weights' gradients to g. Norm outputs and activations are
 // computed again: they are cheap, and keeping them would cost 2·(2C+F) bytes a token.
 func (m *Model) layerBackward(s device.Stream, b batchView, i int, a layerActs, in device.Tensor, g *layerGrads) {
-	d, w, x := m.dev, &m.weights.layers[i], m.scratch.rows(b.n)
+	d, w, x := m.dev, &m.weights.layers[i], m.scratchOf(i, b.n)
 
 	if w.experts != nil {
 		m.expertsBackward(s, x, w, a, g)
@@ -84,17 +84,10 @@ func (m *Model) layerBackward(s device.Stream, b batchView, i int, a layerActs, 
 		m.mlpBackward(s, x, w, a, in, g)
 	}
 
-	q, k, v := m.attended(a)
-	dq, dk, dv := m.split(x.dqkv)
-	if !x.dqk.IsZero() {
-		dq, dk, _ = m.split(x.dqk)
-	}
 	dy := m.joinBackward(s, x, w.attnAfter, g.attnAfter, a.attn)
 	m.weightGrad(s, g.products[productOut], dy, a.o)
 	m.productBackward(s, x.q, adapted{dy, a.o, w.out, &w.lora[productOut], &g.lora[productOut]})
-	d.AttentionGrad(s, dq, dk, dv, x.q, q, k, v, a.o, a.lse, b.docs, m.attnShape(i), m.ws)
-	m.prefixBackward(s, b, dk, dv, g)
-	m.headsBackward(s, b, i, a, x.dqkv, dq, dk, g)
+	m.attentionBackward(s, b, i, a, x, g)
 	read := m.norm(s, x.c1, a.stats1, in, w.attn)
 	m.weightGrad(s, g.products[productQKV], x.dqkv, read)
 	low := &w.lora[productQKV]
@@ -281,7 +274,9 @@ func (a layerActs) rows(n int) layerActs {
 			*t = t.RowRange(0, n)
 		}
 	}
-	a.lse = device.Make(a.lse.Buf, device.F32, a.lse.Rows, n)
+	if !a.lse.IsZero() {
+		a.lse = device.Make(a.lse.Buf, device.F32, a.lse.Rows, n)
+	}
 	if !a.qk.IsZero() {
 		full := a.qk.Rows
 		a.qk = a.qk.RowRange(0, n)

@@ -39,7 +39,7 @@ func (m *Model) discard(s device.Stream, bucket int) {
 		return
 	}
 	if bucket >= 1 && bucket <= m.cfg.Layers {
-		for _, p := range m.products() {
+		for _, p := range m.products(bucket - 1) {
 			if w := m.layout.view(m.weights.flat, part{bucket, p.role, false}, p.out); !w.IsZero() {
 				d.Discard(s, w.Buf)
 			}

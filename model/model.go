@@ -84,6 +84,7 @@ type Model struct {
 	mem arena
 
 	layout      layout
+	layers      []config.Layer // the shape of each layer
 	weights     Weights
 	lora        *adapters    // nil: the model's own weights are trained
 	trainedPart *trainedPart // nil: all of them, or adapters
@@ -95,6 +96,7 @@ type Model struct {
 	lanes        []*lane             // one for each micro-batch that can run together
 	now          *lane               // the current lane
 	scratch      scratch
+	layerScratch []scratch // by layer: views of scratch in its shape
 	ws           device.Buf
 	ropes        []device.Tensor // [positions, rotated elements] F32, cos then sin; a second table is for layers with a window if they rotate differently
 	ones         device.Tensor   // [1, widest norm] F32, for norms that add 1 to their weight
@@ -130,6 +132,9 @@ func New(dev device.Device, cfg config.Config, opt Options) (_ *Model, err error
 		opt.LayerSlots = 1
 	}
 	m := &Model{cfg: cfg, dev: dev, opt: opt, mem: arena{dev: dev}, layout: newLayout(cfg)}
+	for i := range cfg.Layers {
+		m.layers = append(m.layers, cfg.Layer(i))
+	}
 	defer func() {
 		if err != nil {
 			m.Close()
@@ -145,10 +150,15 @@ func New(dev device.Device, cfg config.Config, opt Options) (_ *Model, err error
 
 // Supported refuses a configuration that devices need not be able to run.
 func Supported(cfg config.Config) error {
-	if cfg.HeadDim > device.HeadDimMax {
-		return fmt.Errorf("head_dim is %d, this release trains heads of up to %d", cfg.HeadDim, device.HeadDimMax)
+	if err := cfg.Validate(); err != nil {
+		return err
 	}
-	return cfg.Validate()
+	for _, l := range cfg.LayerShapes() {
+		if l.HeadDim > device.HeadDimMax {
+			return fmt.Errorf("head_dim is %d, this release trains heads of up to %d", l.HeadDim, device.HeadDimMax)
+		}
+	}
+	return nil
 }
 
 // Config is the model's configuration.

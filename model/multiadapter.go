@@ -83,7 +83,7 @@ func (m *Model) newShared() (err error) {
 // newDirected allocates what models with DoRA or IA3 share.
 func (m *Model) newDirected() (err error) {
 	out := 0
-	for _, p := range m.products() {
+	for _, p := range m.allProducts() {
 		out = max(out, p.out, p.in)
 	}
 	m.shared.directed, err = m.mem.tensor(device.KindWorkspace, m.opt.DType, m.rows(), out)

@@ -106,7 +106,7 @@ func (m *Model) orUnused(g device.Tensor, p part, row int) device.Tensor {
 
 // newUnusedNorms allocates the memory to which frozen norms write their gradients.
 func (m *Model) newUnusedNorms() (err error) {
-	m.unusedNorms, err = m.mem.tensor(device.KindWorkspace, device.F32, 2, max(m.cfg.Hidden, m.cfg.Heads*m.cfg.HeadDim))
+	m.unusedNorms, err = m.mem.tensor(device.KindWorkspace, device.F32, 2, max(m.cfg.Hidden, m.widest(config.Layer.QueryCols)))
 	return err
 }
 
@@ -158,7 +158,7 @@ func (m *Model) normGradOp() device.Op {
 func (m *Model) newConstants() error {
 	var list []tensorSpec
 	if m.cfg.NormPlusOne {
-		list = append(list, tensorSpec{&m.ones, device.F32, 1, max(m.cfg.Hidden, m.cfg.Heads*m.cfg.HeadDim)})
+		list = append(list, tensorSpec{&m.ones, device.F32, 1, max(m.cfg.Hidden, m.widest(config.Layer.QueryCols))})
 	}
 	if m.cfg.LayerNorm && !m.cfg.NormBias {
 		list = append(list, tensorSpec{&m.noBias, m.opt.DType, 1, m.cfg.Hidden}, tensorSpec{&m.noBiasGrad, device.F32, 1, m.cfg.Hidden})

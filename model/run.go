@@ -282,12 +282,8 @@ func (m *Model) Logits(s device.Stream, b Batch, lo, hi int, out device.Tensor, 
 
 // layerActs are layer i's kept activations.
 func (m *Model) layerActs(i int) layerActs {
-	attention, mlp := placesOfResults(i)
-	if len(m.now.acts.layers) == 1 {
-		i = 0
-	}
-	a := m.now.acts.layers[max(0, i-m.first)]
-	a.attn.place, a.mlp.place = attention, mlp
+	a := m.now.acts.layers[i]
+	a.attn.place, a.mlp.place = placesOfResults(i)
 	return a
 }
 

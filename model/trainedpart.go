@@ -94,7 +94,7 @@ func (m *Model) choose() error {
 		}
 	}
 	widest := m.cfg.Hidden
-	for _, p := range m.products() {
+	for _, p := range m.allProducts() {
 		widest = max(widest, p.out)
 	}
 	if c.column, err = m.mem.tensor(device.KindWorkspace, device.F32, widest, 1); err != nil {

@@ -219,11 +219,11 @@ func (m *Model) room(b int) int64 {
 	return most
 }
 
-// alike is an earlier layer of the same kind that shares its memory with layer i; -1: none.
+// alike is an earlier layer of the same shape that shares its memory with layer i; -1: none.
 func (m *Model) alike(i int) int {
 	if slots := m.opt.LayerSlots; slots > 0 {
 		for at := i - slots; at >= 0; at -= slots {
-			if m.cfg.ExpertsAt(at) == m.cfg.ExpertsAt(i) {
+			if m.layers[at] == m.layers[i] {
 				return at
 			}
 		}
@@ -244,7 +244,7 @@ func (m *Model) newLayerWeights(bucket int, w *layerWeights) (err error) {
 		return err
 	}
 	flat := m.weights.flat
-	for _, p := range m.products() {
+	for _, p := range m.products(bucket - 1) {
 		bias, weight := w.of(p.role)
 		*bias = m.layout.vector(flat, part{bucket, p.role, true}, p.out)
 		src := m.layout.view(flat, part{bucket, p.role, false}, p.out)
@@ -275,11 +275,24 @@ const (
 	productCount
 )
 
-// products are a layer's matrices as they are multiplied: q|k|v and gate|up are one matrix each.
-func (m *Model) products() [productCount]product {
-	c := m.cfg
-	q, kv := c.Heads*c.HeadDim, c.KVHeads*c.HeadDim
-	return [productCount]product{{config.Query, q + 2*kv, c.Hidden}, {config.Output, c.Hidden, q}, {config.Inner, c.InnerCols(), c.Hidden}, {config.Down, c.Hidden, c.MLP}}
+// products are a layer's matrices as they are multiplied: q|k|v and gate|up are one matrix each. Those that the layer lacks are
+// empty.
+func (m *Model) products(layer int) [productCount]product {
+	l, hidden := m.layers[layer], m.cfg.Hidden
+	return [productCount]product{{config.Query, l.MixerInCols(), hidden}, {config.Output, hidden, l.MixerOutCols()},
+		{config.Inner, l.InnerCols(), hidden}, {config.Down, hidden, l.MLP}}
+}
+
+// allProducts lists the different products of all layers.
+func (m *Model) allProducts() (list []product) {
+	for i := range m.layers {
+		for _, p := range m.products(i) {
+			if p.out > 0 && p.in > 0 && !slices.Contains(list, p) {
+				list = append(list, p)
+			}
+		}
+	}
+	return list
 }
 
 func (w *layerWeights) of(r config.Role) (bias *device.Tensor, weight *device.Weight) {

@@ -145,7 +145,7 @@ func (c Config) Groups() []Group {
 	for i := range c.Layers {
 		layer := Group{Name: fmt.Sprintf("layer.%d", i), Tensors: c.layer(i)}
 		if c.Prefix {
-			layer.Tensors = append(layer.Tensors, Tensor{Name: PrefixName(i), Role: Prefix, Rows: c.VirtualTokens, Cols: 2 * c.KVHeads * c.HeadDim, Decay: true})
+			layer.Tensors = append(layer.Tensors, Tensor{Name: PrefixName(i), Role: Prefix, Rows: c.VirtualTokens, Cols: 2 * c.Layer(i).KeyCols(), Decay: true})
 		}
 		groups = append(groups, layer)
 	}
@@ -164,70 +164,82 @@ func (c Config) Groups() []Group {
 // layer lists the tensors of layer i in the order of record.
 func (c Config) layer(i int) []Tensor {
 	n := families[c.Family].names
-	q, kv, inner := c.Heads*c.HeadDim, c.KVHeads*c.HeadDim, c.MLP
-	prefix := fmt.Sprintf(n.layer, i)
-	var ts []Tensor
-	norm := func(r Role, cols int) {
-		if n.modules[r] != "" {
-			ts = c.norm(ts, r, prefix+n.modules[r], cols)
-		}
+	t := &layerTensors{c: c, l: c.Layer(i), names: n, prefix: fmt.Sprintf(n.layer, i)}
+	t.norm(AttentionNorm, c.Hidden)
+	t.attention()
+	t.norm(AttentionNormAfter, c.Hidden)
+	t.norm(MLPNorm, c.Hidden)
+	if t.l.MLP > 0 {
+		t.mlp()
 	}
-	// product appends matrices that lie side by side, and then their biases.
-	product := func(bias bool, in int, first Role, rows ...int) {
-		for j, r := range rows {
-			t := matrix(first+Role(j), prefix+n.modules[first+Role(j)], r, in)
-			t.Transposed = n.transposed
-			ts = append(ts, t)
-		}
-		for j, r := range rows {
-			if bias {
-				ts = append(ts, vector(first+Role(j), prefix+n.modules[first+Role(j)]+".bias", r))
-			}
-		}
+	if t.l.Experts {
+		t.list = c.experts(t.list, t.prefix)
 	}
+	t.norm(MLPNormAfter, c.Hidden)
+	return t.list
+}
 
-	norm(AttentionNorm, c.Hidden)
-	qkv := len(ts)
-	if n.fused(Query) {
-		product(c.AttentionBias, c.Hidden, Query, q+2*kv)
-	} else {
-		product(c.AttentionBias, c.Hidden, Query, q, kv, kv)
+// layerTensors collects the tensors of one layer.
+type layerTensors struct {
+	c      Config
+	l      Layer
+	names  names
+	prefix string
+	list   []Tensor
+}
+
+// norm appends a norm, if the family has one in that role.
+func (t *layerTensors) norm(r Role, cols int) {
+	if name := t.names.modules[r]; name != "" {
+		t.list = t.c.norm(t.list, r, t.prefix+name, cols)
 	}
-	for j := range ts[qkv:] {
-		if n.byHead {
-			ts[qkv+j].ByHead = c.Heads
+}
+
+// product appends matrices that lie side by side, and then their biases.
+func (t *layerTensors) product(bias bool, in int, first Role, rows ...int) {
+	for j, r := range rows {
+		x := matrix(first+Role(j), t.prefix+t.names.modules[first+Role(j)], r, in)
+		x.Transposed = t.names.transposed
+		t.list = append(t.list, x)
+	}
+	for j, r := range rows {
+		if bias {
+			t.list = append(t.list, vector(first+Role(j), t.prefix+t.names.modules[first+Role(j)]+".bias", r))
+		}
+	}
+}
+
+func (t *layerTensors) attention() {
+	c, q, kv, first := t.c, t.l.QueryCols(), t.l.KeyCols(), len(t.list)
+	if t.names.fused(Query) {
+		t.product(c.AttentionBias, c.Hidden, Query, q+2*kv)
+	} else {
+		t.product(c.AttentionBias, c.Hidden, Query, q, kv, kv)
+	}
+	for j := range t.list[first:] {
+		if t.names.byHead {
+			t.list[first+j].ByHead = t.l.Heads
 		}
 	}
 	switch c.QKNorm {
 	case EachHead:
-		norm(QueryNorm, c.HeadDim)
-		norm(KeyNorm, c.HeadDim)
+		t.norm(QueryNorm, t.l.HeadDim)
+		t.norm(KeyNorm, t.l.HeadDim)
 	case AllOfThem:
-		norm(QueryNorm, q)
-		norm(KeyNorm, kv)
+		t.norm(QueryNorm, q)
+		t.norm(KeyNorm, kv)
 	}
-	product(c.OutputBias, q, Output, c.Hidden)
-	norm(AttentionNormAfter, c.Hidden)
-	norm(MLPNorm, c.Hidden)
-	if c.ExpertsAt(i) {
-		return c.experts(ts, prefix)
-	}
-	if c.Gated && !n.fused(Inner) {
-		product(c.MLPBias, c.Hidden, Inner, inner, inner)
-	} else {
-		product(c.MLPBias, c.Hidden, Inner, c.InnerCols())
-	}
-	product(c.MLPBias, c.MLP, Down, c.Hidden)
-	norm(MLPNormAfter, c.Hidden)
-	return ts
+	t.product(c.OutputBias, q, Output, c.Hidden)
 }
 
-// InnerCols is the number of columns of the MLP's first product: 2·MLP for gate | up, or MLP without a gate.
-func (c Config) InnerCols() int {
-	if c.Gated {
-		return 2 * c.MLP
+func (t *layerTensors) mlp() {
+	c := t.c
+	if t.l.Gated && !t.names.fused(Inner) {
+		t.product(c.MLPBias, c.Hidden, Inner, t.l.MLP, t.l.MLP)
+	} else {
+		t.product(c.MLPBias, c.Hidden, Inner, t.l.InnerCols())
 	}
-	return c.MLP
+	t.product(c.MLPBias, t.l.MLP, Down, c.Hidden)
 }
 
 // Tensors lists every tensor of the model in the order of Groups.
@@ -254,16 +266,13 @@ func (c Config) Params() int64 {
 	for _, g := range (Config{Family: c.Family, Vocab: c.Vocab, Hidden: c.Hidden, MaxPositions: c.MaxPositions, Features: c.Features}).Groups() {
 		n += g.Elements()
 	}
-	var kinds [2]int64 // parameters of a layer with an MLP, and of one with experts
+	each := map[Layer]int64{}
 	for i := range c.Layers {
-		kind := 0
-		if c.ExpertsAt(i) {
-			kind = 1
+		l := c.Layer(i)
+		if each[l] == 0 {
+			each[l] = Group{Tensors: c.layer(i)}.Elements()
 		}
-		if kinds[kind] == 0 {
-			kinds[kind] = Group{Tensors: c.layer(i)}.Elements()
-		}
-		n += kinds[kind]
+		n += each[l]
 	}
 	return n
 }

@@ -1,0 +1,61 @@
+package config
+
+import "slices"
+
+// Layer is the shape of one layer. Its tensors, its products and the activations that it keeps follow from it and from
+// the model's [Features]. So two layers that are equal have the same layout, and can use the same memory in turn.
+type Layer struct {
+	Mixer                   Mixer
+	Heads, KVHeads, HeadDim int // of attention
+
+	MLP     int  // inner width of the MLP; 0: the layer has none
+	Gated   bool // the MLP's first product is gate | up
+	Experts bool // the layer has a router and experts
+}
+
+// Mixer is the part of a layer in which tokens see each other.
+type Mixer uint8
+
+// The mixers.
+const (
+	Attention Mixer = iota
+)
+
+// Layer returns the shape of layer i.
+func (c Config) Layer(i int) Layer {
+	l := Layer{Heads: c.Heads, KVHeads: c.KVHeads, HeadDim: c.HeadDim, Gated: c.Gated, Experts: c.ExpertsAt(i)}
+	if !l.Experts {
+		l.MLP = c.MLP
+	}
+	return l
+}
+
+// LayerShapes lists the different shapes that the model's layers have, in the order of their first layers.
+func (c Config) LayerShapes() (shapes []Layer) {
+	for i := range c.Layers {
+		if l := c.Layer(i); !slices.Contains(shapes, l) {
+			shapes = append(shapes, l)
+		}
+	}
+	return shapes
+}
+
+// QueryCols is the width of the queries of all heads, Q.
+func (l Layer) QueryCols() int { return l.Heads * l.HeadDim }
+
+// KeyCols is the width of the keys of all heads, K, and that of the values.
+func (l Layer) KeyCols() int { return l.KVHeads * l.HeadDim }
+
+// MixerInCols is the number of columns of the product that the mixer reads: q | k | v for attention.
+func (l Layer) MixerInCols() int { return l.QueryCols() + 2*l.KeyCols() }
+
+// MixerOutCols is the width of the mixer's result, which the output product reads.
+func (l Layer) MixerOutCols() int { return l.QueryCols() }
+
+// InnerCols is the number of columns of the MLP's first product: 2·MLP for gate | up, or MLP without a gate.
+func (l Layer) InnerCols() int {
+	if l.Gated {
+		return 2 * l.MLP
+	}
+	return l.MLP
+}
