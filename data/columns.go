@@ -22,7 +22,15 @@ func (x *reading) of(path string, header []string) (*reading, error) {
 	if header == nil {
 		return x, nil
 	}
+	if len(x.templates.parts) > 0 && x.isSavedTable(header) {
+		return x.own().of(path, header)
+	}
 	x.found.add(slices.Values(header))
+	for _, name := range x.templates.columns() {
+		if !hasColumn(header, name) {
+			return nil, fmt.Errorf("data.template: %s has no column %s", path, instead(name, header))
+		}
+	}
 	if theirs := x.lacking(header); theirs != "" {
 		return nil, fmt.Errorf("%s has no column %s", path, instead(theirs, header))
 	}
@@ -31,10 +39,14 @@ func (x *reading) of(path string, header []string) (*reading, error) {
 	return &file, nil
 }
 
-// lacking is the first column that data.columns asks for and that is not there; "" if all are.
+// lacking is the first column that data.columns or data.template asks for and that is not there; "" if all are.
 func (x *reading) lacking(columns []string) string {
 	for _, ours := range slices.Sorted(maps.Keys(x.theirs)) {
-		if asked[ours] && !hasColumn(columns, x.theirs[ours]) {
+		if t := x.templates.parts[ours]; t != nil {
+			if name := absent(t, columns); name != "" {
+				return name
+			}
+		} else if asked[ours] && !hasColumn(columns, x.theirs[ours]) {
 			return x.theirs[ours]
 		}
 	}
@@ -79,6 +91,7 @@ func (x *reading) explain(row map[string]json.RawMessage, err error) error {
 		return fmt.Errorf("the row has no column %s", instead(theirs, columns))
 	}
 	full := emptyRow(columns)
+	_, _ = x.fill(full), x.fill(row) // empty cells of templates were reported before
 	x.useReference(full)
 	x.useReference(row)
 	s, unknown := x.recognise(x.named(full, false))
@@ -117,6 +130,9 @@ func (x *reading) unnamed(columns []string) error {
 	for _, pair := range counterparts {
 		for i, ours := range pair {
 			other := pair[1-i]
+			if x.templates.parts[ours] != nil && x.theirs[other] == "" {
+				return fmt.Errorf("data.template makes the %s and not the %s: add --set data.columns.%[2]s=NAME or data.template.%[2]s; the columns are %s", ours, other, quotedList(columns))
+			}
 			if x.theirs[ours] != "" && x.theirs[other] == "" {
 				return fmt.Errorf("data.columns names the %s and not the %s: add --set data.columns.%s=NAME, or the same in the job file; the columns are %s",
 					ours, other, other, quotedList(columns))

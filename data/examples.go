@@ -24,7 +24,7 @@ func Examples(ctx context.Context, fsys vfs.FS, spec Spec, validation bool, yiel
 	if err != nil {
 		return err
 	}
-	read, bad := newReading(spec.Columns, spec.Roles), 0
+	read, bad := spec.reading(), 0
 	for _, path := range paths {
 		more, err := exampleFile(ctx, fsys, path, &spec, read, func(e Example, err error) (bool, error) {
 			if err != nil {
@@ -68,10 +68,10 @@ func (p *Prepared) FirstExample(ctx context.Context, fsys vfs.FS, spec Spec) (Ex
 // Row reads one row of JSON as the spec reads those of its files. A row without the columns of data.columns may come from a
 // file that is read by its own column names.
 func (s *Spec) Row(row []byte) (Example, error) {
-	read := newReading(s.Columns, s.Roles)
+	read := s.reading()
 	e, err := read.example(row)
 	if line := nanAsNull(element(row)); err != nil && isObject(line) && read.lacking(slices.Collect(maps.Keys(members(line)))) != "" {
-		if own, failed := newReading(nil, s.Roles).example(row); failed == nil {
+		if own, failed := read.own().example(row); failed == nil {
 			return own, nil
 		}
 	}
@@ -85,7 +85,7 @@ func Rows(ctx context.Context, fsys vfs.FS, spec Spec, yield func(raw []byte, e 
 	if err != nil {
 		return err
 	}
-	read := newReading(spec.Columns, spec.Roles)
+	read := spec.reading()
 	for _, path := range paths {
 		var raw []byte
 		more, err := rowFile(ctx, fsys, path, &spec, read, func(row []byte) { raw = row }, func(e Example, err error) (bool, error) {

@@ -36,20 +36,20 @@ func (x *reading) forFile(ctx context.Context, fsys vfs.FS, path string, spec *S
 		all.paths = slices.Concat(train, held)
 	}
 	mapped := func(path string) bool { return x.lacking(x.columnsOf(ctx, fsys, path, spec)) == "" }
-	if len(all.paths) < 2 || mapped(path) {
+	if len(all.paths) < 2 && !spec.inherited || mapped(path) {
 		return x
 	}
 	if !all.searched {
 		all.searched, all.mapped = true, slices.ContainsFunc(all.paths, mapped)
 	}
-	own := newReading(nil, spec.Roles)
-	if !all.mapped {
+	own := x.own()
+	if !all.mapped && !spec.inherited {
 		return x
 	}
 	if _, err := own.recognise(own.named(emptyRow(own.columnsOf(ctx, fsys, path, spec)), false)); err != nil {
 		return x
 	}
-	own.unmapped = true
+	own.unmapped = !spec.inherited
 	return own
 }
 
@@ -103,7 +103,7 @@ func Mixed(ctx context.Context, fsys vfs.FS, spec Spec) (bool, error) {
 		format   string
 		unmapped bool
 	}
-	read, kinds := newReading(spec.Columns, spec.Roles), map[kind]bool{}
+	read, kinds := spec.reading(), map[kind]bool{}
 	for _, path := range paths {
 		_, err := exampleFile(ctx, fsys, path, &spec, read, func(e Example, bad error) (more bool, _ error) {
 			if bad == nil {

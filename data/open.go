@@ -29,7 +29,10 @@ func openInput(ctx context.Context, fsys vfs.FS, path string, spec *Spec, read *
 	if err != nil {
 		return nil, err
 	}
-	if in.read, err = read.of(path, in.About.Columns); err != nil {
+	if in.read, err = read.of(path, in.About.Columns); err == nil {
+		err = read.refuseModelAnswers(ctx, fsys, path, in.About.Columns, spec)
+	}
+	if err != nil {
 		in.close()
 		return nil, err
 	}

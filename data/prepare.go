@@ -37,6 +37,9 @@ type Spec struct {
 	Encoding string  // of text files that are not UTF-8 and do not say so
 	SampleBy string  // the unit that is a row of plain text: line, paragraph or document; "" is line
 
+	Template  Template // parts of examples that are made of text and columns
+	inherited bool     // Columns and Template apply only to files that have their columns, see [Spec.Inherit]
+
 	Learn          Learn   // the turns that are trained on; "" is Answers
 	SequenceLength int     // T
 	Packing        bool    // several documents in a pack, or one
@@ -92,7 +95,7 @@ func (s *Spec) Validate() error {
 	if err := s.Learn.validate(); err != nil {
 		return err
 	}
-	return errors.Join(s.TooLong.validate(), s.Replay.validate())
+	return errors.Join(s.TooLong.validate(), s.Replay.validate(), s.Mapping().Validate())
 }
 
 // Prepared are the data sets that Prepare made, or found in the cache.
@@ -148,7 +151,7 @@ func newJob(ctx context.Context, fsys vfs.FS, spec Spec, enc Encoder, mem memory
 	if err := spec.Validate(); err != nil {
 		return nil, err
 	}
-	j := &job{fsys: fsys, spec: spec, enc: enc, info: enc.Info(), reading: newReading(spec.Columns, spec.Roles), mem: mem}
+	j := &job{fsys: fsys, spec: spec, enc: enc, info: enc.Info(), reading: spec.reading(), mem: mem}
 	var err error
 	if j.train, err = openSources(ctx, fsys, spec.Train, source.Train); err != nil {
 		return nil, fmt.Errorf("%s: %w", spec.Called, err)
@@ -232,6 +235,9 @@ func (j *job) key(recipe int) string {
 	}
 	if len(j.spec.Roles) > 0 {
 		of["roles"] = j.spec.Roles
+	}
+	if len(j.spec.Template) > 0 {
+		of["template"] = j.spec.Template
 	}
 	if j.spec.Encoding != "" {
 		of["encoding"] = j.spec.Encoding

@@ -39,6 +39,8 @@ type reading struct {
 	found   *foundColumns     // of all files
 	wrapped bool              // rows are lines of a text that has paragraphs
 
+	templates templates
+
 	siblings *siblings
 	unmapped bool // the spec has data.columns, which does not apply to this file
 }
@@ -119,7 +121,7 @@ func plainColumn(name string) string {
 
 // Uses implements [source.Schema].
 func (x *reading) Uses(column string) bool {
-	if known[plainColumn(column)] || isReference(column) {
+	if known[plainColumn(column)] || isReference(column) || x.templates.uses(column) {
 		return true
 	}
 	for _, theirs := range x.theirs {
@@ -132,7 +134,11 @@ func (x *reading) Uses(column string) bool {
 
 // Fits implements [source.Schema]. Columns of a kind that is recognised and refused fit, too.
 func (x *reading) Fits(columns []string) bool {
+	if len(x.templates.parts) > 0 && (x.lacking(columns) != "" || x.isSavedTable(columns)) {
+		return x.own().Fits(columns)
+	}
 	row := emptyRow(columns)
+	_ = x.fill(row) // its cells are empty
 	x.useReference(row)
 	_, err := x.recognise(x.named(row, true))
 	return !errors.Is(err, errUnknown)

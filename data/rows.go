@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -31,7 +32,14 @@ func (x *reading) example(line []byte) (Example, error) {
 		return Example{}, errors.New("the row is null, expected a JSON object")
 	}
 	row := members(line)
+	if len(x.templates.parts) > 0 && x.isSavedTable(slices.Collect(maps.Keys(row))) {
+		return x.own().example(line)
+	}
 	x.found.add(maps.Keys(row))
+	system, notices := x.systemOf(row), x.notices(row)
+	if err := x.fill(row); err != nil {
+		return Example{}, err
+	}
 	evaluated := x.useReference(row)
 	row = x.named(row, false)
 	if evaluated && row["answer"] == nil {
@@ -53,7 +61,10 @@ func (x *reading) example(line []byte) (Example, error) {
 	default:
 		e, err = x.chat(s, row)
 	}
-	e.Format = s.name
+	e.Format, e.Unused = s.name, append(e.Unused, notices...)
+	if e.Messages = withDefaultSystem(e.Messages, system); system != "" && e.Schema == SchemaCompletion && !slices.Contains(e.Unused, "beside") {
+		e.Unused = append(e.Unused, "beside")
+	}
 	if x.wrapped {
 		e.Unused = append(e.Unused, "paragraphs")
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/skein-ml/skein/data/source"
 	"github.com/skein-ml/skein/internal/vfs"
@@ -43,7 +44,7 @@ func Show(ctx context.Context, fsys vfs.FS, spec Spec, validation bool, n int, e
 	if err != nil {
 		return nil, nil, err
 	}
-	read, encode := newReading(spec.Columns, spec.Roles), newEncoder(enc, spec.Learn)
+	read, encode := spec.reading(), newEncoder(enc, spec.Learn)
 	shown := map[string]int{}
 	for _, path := range paths {
 		in, err := openInput(ctx, fsys, path, &spec, read)
@@ -121,6 +122,13 @@ func (f *Recognised) describe(read *reading, e Example) {
 		}
 	}
 	for _, ours := range slices.Sorted(maps.Keys(read.theirs)) {
-		f.Columns = append(f.Columns, fmt.Sprintf("%s: %s", ours, read.theirs[ours]))
+		name := read.theirs[ours]
+		if t := read.templates.parts[ours]; t != nil {
+			name = "template"
+			if columns := t.Columns(); len(columns) > 0 {
+				name += " of " + strings.Join(columns, " + ")
+			}
+		}
+		f.Columns = append(f.Columns, fmt.Sprintf("%s: %s", ours, name))
 	}
 }

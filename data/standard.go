@@ -41,7 +41,7 @@ func (s *Spec) Standard(row []byte) []byte {
 	if err != nil {
 		return row
 	}
-	read, plain := newReading(s.Columns, s.Roles), newReading(nil, nil)
+	read, plain := s.reading(), newReading(nil, nil)
 	columns, out := members(nanAsNull(element(row))), standardColumns(e)
 	e, _ = s.Row(rowOf(columns))         // with the spacing that its tools have in the rows that it is compared with
 	want, _ := plain.example(rowOf(out)) // the standard columns can be read

@@ -89,6 +89,7 @@ type Data struct {
 	Replay         Replay     `json:"replay,omitzero"`
 	Columns        Columns    `json:"columns,omitzero"`
 	Roles          Roles      `json:"roles,omitzero"`
+	Template       Template   `json:"template,omitzero"`
 	Encoding       string     `json:"encoding,omitempty" doc:"encoding of text files that are not UTF-8 and have no byte-order mark, such as windows-1252 or gb18030"`
 	SampleBy       string     `json:"sampleBy,omitempty" doc:"what one example is in plain text files: line, paragraph or document"`
 	ChatTemplate   string     `json:"chatTemplate,omitempty" doc:"chat template in place of the model's own, as for a base model: chatml, or the path of a Jinja file; its tokens are added, trained and exported"`

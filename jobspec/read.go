@@ -147,7 +147,9 @@ func (d *decoder) setting(s string, job *Job) {
 		return
 	}
 	var doc yaml.Node
-	if err := decodeNode(yaml.NewDecoder(strings.NewReader(value)), &doc); err != nil {
+	if text := templateValue(path, value); text != nil {
+		doc.Content = []*yaml.Node{text}
+	} else if err := decodeNode(yaml.NewDecoder(strings.NewReader(value)), &doc); err != nil {
 		if strings.TrimSpace(value) == "" {
 			d.fail(nil, path, "has no value; write --set %s=VALUE", path)
 			return
@@ -305,6 +307,9 @@ func (d *decoder) assign(n *yaml.Node, path string, target reflect.Value) (want 
 	switch target.Kind() {
 	case reflect.String:
 		target.SetString(n.Value)
+		if !scalar && strings.HasPrefix(path, templateKey+".") {
+			return "text in single quotes, as '{{name}}'", false
+		}
 		return "text (in quotes, if it looks like a number)", scalar && n.Tag == "!!str"
 	case reflect.Bool:
 		target.SetBool(n.Value == "true")

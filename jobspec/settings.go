@@ -91,7 +91,9 @@ func withSettings(text string, settings []string) string {
 	for _, s := range settings {
 		path, value, _ := strings.Cut(s, "=")
 		var v yaml.Node
-		if err := yaml.Unmarshal([]byte(value), &v); err == nil && len(v.Content) == 1 {
+		if text := templateValue(path, value); text != nil {
+			putSetting(doc.Content[0], strings.Split(path, "."), text)
+		} else if err := yaml.Unmarshal([]byte(value), &v); err == nil && len(v.Content) == 1 {
 			putSetting(doc.Content[0], strings.Split(path, "."), v.Content[0])
 		}
 	}

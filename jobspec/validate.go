@@ -218,6 +218,7 @@ func (c *checker) data(d *Data) {
 	c.between("data.sequenceLength", d.SequenceLength, sequenceLengthMin, sequenceLengthMax)
 	c.oneOf("data.tooLong", string(d.TooLong), []string{string(TooLongSplit), string(TooLongTruncate), string(TooLongDrop)}, nil)
 	c.columns(&d.Columns)
+	c.template(d.Template, d.Columns)
 	c.replay(&d.Replay)
 	if d.SampleBy != "" {
 		c.oneOf("data.sampleBy", d.SampleBy, []string{"line", "paragraph", "document"}, nil)

@@ -53,7 +53,7 @@ func (m *servedModel) tokenized(p prompts) ([][]int32, error) {
 		list = append(list, m.Language.IDs(ids))
 	}
 	for _, text := range p.texts {
-		ids, err := m.Language.Text(text)
+		ids, err := m.Language.Prompt(text)
 		if err != nil {
 			return nil, refuse("prompt", err.Error())
 		}

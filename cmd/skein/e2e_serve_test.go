@@ -75,7 +75,7 @@ func TestAQuietServerWritesNoLineForARequest(t *testing.T) {
 func serveTiny(t *testing.T, j workertest.Job, more ...string) (*process, string) {
 	t.Helper()
 	p := start(t, j, append([]string{"serve", "tiny=./model", "--listen", "127.0.0.1:0"}, more...)...)
-	address := regexp.MustCompile(`serving tiny on (http://\S+)/v1`)
+	address := regexp.MustCompile(`serving tiny.* on (http://\S+)/v1`)
 	for begin := time.Now(); ; time.Sleep(20 * time.Millisecond) {
 		if at := address.FindStringSubmatch(p.out.String()); at != nil {
 			return p, at[1]

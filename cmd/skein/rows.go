@@ -17,7 +17,7 @@ func rowsFlag(c *cobra.Command, settings *[]string) {
 }
 
 // rowKeys are the keys of a job file that say how rows are read, or their sections.
-var rowKeys = []string{"data.columns", "data.roles", "data.encoding", "data.sampleBy"}
+var rowKeys = []string{"data.columns", "data.roles", "data.encoding", "data.sampleBy", "data.template"}
 
 func ofRows(key string) bool {
 	return slices.ContainsFunc(rowKeys, func(k string) bool { return key == k || strings.HasPrefix(key, k+".") })
@@ -38,5 +38,5 @@ func rowsOf(settings []string) (data.Spec, error) {
 		return data.Spec{}, err
 	}
 	all := admit.DataSpec(job, "")
-	return data.Spec{Columns: all.Columns, Roles: all.Roles, Encoding: all.Encoding, SampleBy: all.SampleBy}, nil
+	return data.Spec{Columns: all.Columns, Roles: all.Roles, Template: all.Template, Encoding: all.Encoding, SampleBy: all.SampleBy}, nil
 }

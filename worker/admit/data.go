@@ -23,7 +23,7 @@ func (a *ResolvedJob) prepare(ctx context.Context, env Env, job *jobspec.Job) (e
 	if err != nil {
 		return err
 	}
-	if err := a.Base.RecordForm(a.Language, first); err != nil {
+	if err := a.Base.RecordForm(a.Language, first, a.DataSpec.Mapping()); err != nil {
 		return err
 	}
 	a.report(env)
@@ -82,6 +82,9 @@ func DataSpec(job *jobspec.Job, cacheDir string) data.Spec {
 		ValidationShare: d.Validation.Share, SequenceLength: d.SequenceLength, Packing: *d.Packing,
 		TooLong: data.TooLong(d.TooLong), MaxBadLines: d.MaxBadLines, CacheDir: cacheDir, Threads: job.Resources.Threads,
 		Columns: data.Columns{}, Roles: data.Roles{}, Encoding: d.Encoding, SampleBy: d.SampleBy, Learn: data.Learn(d.Learn),
+	}
+	if parts := d.Template.Parts(); len(parts) > 0 {
+		spec.Template = parts
 	}
 	c := d.Columns
 	for ours, theirs := range map[string]string{

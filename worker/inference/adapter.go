@@ -58,6 +58,8 @@ func (l *Loaded) OpenAdapter(a Adapter) (*AdapterFiles, error) {
 	f := &AdapterFiles{base: l, files: files, language: l.Language}
 	if f.tensors, err = adapterTensors(a.Name, files); err == nil && !sameLanguage(files, l.Files) {
 		f.language, err = files.Language()
+	} else if err == nil {
+		f.language, err = l.Language.Of(files)
 	}
 	if err != nil {
 		return nil, errors.Join(err, files.Close())

@@ -110,7 +110,7 @@ func Compare(ctx context.Context, env admit.Env, c CompareConfig) (err error) {
 	if err := x.open(ctx, players); err != nil {
 		return err
 	}
-	if err := x.read(ctx); err != nil {
+	if err := x.read(ctx, players[len(players)-1].files); err != nil {
 		return err
 	}
 	if err := x.shareTemplate(players); err != nil {
@@ -189,8 +189,8 @@ func (x *comparison) shareTemplate(players []*player) error {
 // compareTokens is the length of a question with examples and answer, if the user names none.
 const compareTokens = 1024
 
-// read reads the questions and the examples.
-func (x *comparison) read(ctx context.Context) error {
+// read reads the questions and the examples, with the templates of the tuned model's training.
+func (x *comparison) read(ctx context.Context, tuned *pretrained.Model) error {
 	names, err := admit.FetchData(ctx, x.env, x.Data, source.Validation)
 	if err != nil {
 		return err
@@ -199,10 +199,10 @@ func (x *comparison) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	x.spec = data.Spec{
-		Train: files, Called: calledData, Validation: files,
-		Columns: x.Rows.Columns, Roles: x.Rows.Roles, Encoding: x.Rows.Encoding, SampleBy: x.Rows.SampleBy,
+	if x.spec, err = specFor(x.env, x.Rows, files, tuned); err != nil {
+		return err
 	}
+	x.spec.Validation = files
 	var rows []asked
 	err = data.Examples(ctx, x.env.FS, x.spec, true, func(e data.Example) bool {
 		if msgs, _, want, ok := e.Question(); ok {

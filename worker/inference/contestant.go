@@ -77,7 +77,7 @@ func (x *comparison) examine(ctx context.Context, c *contestant, m *opened) erro
 	}
 	read, tokens, took := c.read, c.tokens, c.took
 	for _, q := range x.general {
-		ids, err := m.Language.Question(pretrained.FormTrained, []data.Message{{Role: "user", Content: q.Text}})
+		ids, err := m.Language.WithoutTemplates().Question(pretrained.FormTrained, []data.Message{{Role: "user", Content: q.Text}})
 		if err != nil {
 			return err
 		}

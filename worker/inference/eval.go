@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/skein-ml/skein/data"
 	"github.com/skein-ml/skein/data/source"
@@ -17,6 +19,7 @@ import (
 	"github.com/skein-ml/skein/internal/vfs"
 	"github.com/skein-ml/skein/worker/admit"
 	"github.com/skein-ml/skein/worker/measure"
+	"github.com/skein-ml/skein/worker/pretrained"
 )
 
 // EvalConfig says how a model is measured outside a job.
@@ -24,7 +27,7 @@ type EvalConfig struct {
 	Model          string    // a Hugging Face folder, a GGUF file or an adapter
 	Base           string    // the base of an adapter; "": the one that the adapter names
 	Data           []string  // files, globs, or folders; of a folder the held-out split is measured
-	Rows           data.Spec // how rows are read: columns, roles, encoding and the unit of plain text; no more of it counts
+	Rows           data.Spec // how rows are read: columns, roles, templates, encoding and the unit of plain text; no more of it counts
 	SequenceLength int       // 0: evalTokens, or what the model takes
 	Precision      device.DType
 	ExactMatch     int // examples to answer greedily and compare
@@ -81,11 +84,11 @@ func Eval(ctx context.Context, env admit.Env, c EvalConfig) error {
 	if known := trainedOn(env.FS, c.Model, m.base.Model, files); known != "" {
 		env.Note("the model was trained on %s, so its scores there show what it has memorized; evaluate it on rows that it has not seen", known)
 	}
-	x := &evaluation{EvalConfig: c, env: env, m: m, spec: data.Spec{
-		Train: files, Called: calledData, SequenceLength: m.SeqLen, Packing: true, CacheDir: env.CacheDir,
-		Threads: env.Device.Info().Threads,
-		Columns: c.Rows.Columns, Roles: c.Rows.Roles, Encoding: c.Rows.Encoding, SampleBy: c.Rows.SampleBy,
-	}}
+	x := &evaluation{EvalConfig: c, env: env, m: m}
+	if x.spec, err = specFor(env, c.Rows, files, m.base); err != nil {
+		return err
+	}
+	x.spec.SequenceLength, x.spec.Packing, x.spec.CacheDir, x.spec.Threads = m.SeqLen, true, env.CacheDir, env.Device.Info().Threads
 	res, err := x.loss(ctx)
 	if err != nil {
 		return err
@@ -100,6 +103,24 @@ func Eval(ctx context.Context, env admit.Env, c EvalConfig) error {
 		env.Tell(s)
 	}
 	return err
+}
+
+// specFor is the spec by which files are read for a model: as the user says, and otherwise with the templates of its training.
+func specFor(env admit.Env, rows data.Spec, files []string, m *pretrained.Model) (data.Spec, error) {
+	trained, err := m.Mapping()
+	spec := data.Spec{
+		Train: files, Called: calledData, Columns: rows.Columns, Roles: rows.Roles, Template: rows.Template, Encoding: rows.Encoding, SampleBy: rows.SampleBy,
+	}.Inherit(trained)
+	var parts []string
+	for _, part := range slices.Sorted(maps.Keys(spec.Template)) {
+		if rows.Template[part] == "" {
+			parts = append(parts, part)
+		}
+	}
+	if len(parts) > 0 {
+		env.Note("rows are read with data.template of the training of %s: %s", m.Path(), strings.Join(parts, ", "))
+	}
+	return spec, err
 }
 
 // loss measures the held-out loss.

@@ -30,6 +30,8 @@ type training struct {
 	// Space tells whether a space at the end of a prompt was a token of its own in training. Otherwise the space
 	// belongs to the first token of the completion, and prompts are given without it.
 	Space bool `json:"space,omitempty"`
+	// Rows is how rows were read, if the job has data.template.
+	Rows data.Mapping `json:"rows,omitzero"`
 }
 
 const (
@@ -37,26 +39,62 @@ const (
 	trainingVersion = 1
 )
 
-// RecordForm notes in which form the rows of a training put questions, judged by the first row. Measurements of the
-// job use the form, and the side files tell it to all who ask the exported model. Plain text has no questions, so it
-// leaves the form as it was.
-func (m *Model) RecordForm(l *Language, first data.Example) (err error) {
+// RecordForm notes in which form the rows of a training put questions, judged by the first row, and the templates that
+// made them. Measurements of the job use both, and the side files tell them to all who ask the exported model. Plain text
+// has no questions, so it leaves the form as it was.
+func (m *Model) RecordForm(l *Language, first data.Example, rows data.Mapping) (err error) {
+	t := training{Format: trainingFormat, Version: trainingVersion, Form: FormChat}
+	if len(rows.Template) > 0 {
+		t.Rows = rows
+	}
 	switch first.Schema {
 	case data.SchemaText:
-		return nil
+		if t.Rows.IsZero() {
+			return nil
+		}
+		t.Form, t.Space = l.trained.Form, l.trained.Space
 	case data.SchemaCompletion:
-		t := training{Format: trainingFormat, Version: trainingVersion, Form: FormText}
+		t.Form = FormText
 		if t.Space, err = l.endsInSpace(first); err != nil {
 			return err
 		}
-		if m.Side[hf.TrainingFile], err = json.Marshal(t); err != nil {
-			return err
-		}
-	default: // the chat template is the form
+	}
+	if t.Form == FormChat && t.Rows.IsZero() { // the chat template says all
 		delete(m.Side, hf.TrainingFile)
+	} else if m.Side[hf.TrainingFile], err = json.Marshal(t); err != nil {
+		return err
 	}
 	l.trained, err = m.training()
 	return err
+}
+
+// Mapping is how the rows of the model's last training were read, if that had templates.
+func (m *Model) Mapping() (data.Mapping, error) {
+	t, err := m.training()
+	return t.Rows, err
+}
+
+// Of returns the language with what the folder of another model, which has the same tokenizer and chat template, says about
+// its training.
+func (l *Language) Of(m *Model) (_ *Language, err error) {
+	c := l.Clone()
+	c.trained, err = m.training()
+	return c, err
+}
+
+// WithoutTemplates returns the language for questions that are not of the model's task: they are asked as they are.
+func (l *Language) WithoutTemplates() *Language {
+	c := l.Clone()
+	c.trained.Rows = data.Mapping{}
+	return c
+}
+
+// Prompt is the text of a request as a prompt: through the template of the model's training, if that had one.
+func (l *Language) Prompt(text string) ([]int32, error) {
+	if l.trained.Rows.Template["prompt"] == "" {
+		return l.Text(text)
+	}
+	return l.Question(FormText, []data.Message{{Role: "user", Content: text}})
 }
 
 // training is how the model was last trained, according to its folder. A model that says nothing was trained on chats
@@ -67,7 +105,7 @@ func (m *Model) training() (t training, err error) {
 		t.Form = FormText
 	}
 	if file, ok := m.Side[hf.TrainingFile]; ok {
-		if err := json.Unmarshal(file, &t); err != nil || t.Format != trainingFormat {
+		if err := json.Unmarshal(file, &t); err != nil || t.Format != trainingFormat || t.Rows.Validate() != nil {
 			return t, fmt.Errorf("model %s: %s is damaged; without it the model is asked through its chat template", m.path, hf.TrainingFile)
 		}
 	}
@@ -100,7 +138,7 @@ func (l *Language) endsInSpace(e data.Example) (bool, error) {
 }
 
 // Question is the tokens with which the model is asked to continue a dialogue. Plain text has no turns, so there the
-// last message alone is the question.
+// last message alone is the question. Except in FormRaw, the templates of the model's training are applied.
 func (l *Language) Question(form Form, said []data.Message) ([]int32, error) {
 	if form == FormTrained {
 		form = l.trained.Form
@@ -110,12 +148,13 @@ func (l *Language) Question(form Form, said []data.Message) ([]int32, error) {
 	case FormRaw:
 		return l.Text(last)
 	case FormText:
-		if !l.trained.Space {
+		if last = l.trained.Rows.Template.Prompt(last); !l.trained.Space {
 			last = strings.TrimRight(last, " ")
 		}
 		return l.Text(last)
 	}
-	return l.Ask(said, nil)
+	ids, _, err := l.AskWith(said, nil, "")
+	return ids, err
 }
 
 // Completion returns the tokens of a row's prompt as in training, up to the first token that is trained on, and the

@@ -94,15 +94,19 @@ func (l *Language) Text(text string) ([]int32, error) {
 // IDs is a text that is tokens already as a prompt.
 func (l *Language) IDs(ids []int32) []int32 { return append(slices.Clip(l.prompt), ids...) }
 
-// Ask is a dialogue as a prompt for the assistant's next turn.
+// Ask is a dialogue of the data, whose texts are finished, as a prompt for the assistant's next turn.
 func (l *Language) Ask(msgs []data.Message, tools json.RawMessage) ([]int32, error) {
-	ids, _, err := l.AskWith(msgs, tools, "")
+	ids, _, err := l.ask(msgs, tools, "")
 	return ids, err
 }
 
-// AskWith is Ask for an answer that begins with a text, which the prompt has then. It tells whether the tools are told to
-// the model: not all chat templates have a place for them.
+// AskWith is Ask for a request, which goes through the templates of the model's training, and for an answer that begins with
+// a text, which the prompt has then. It tells whether the tools are told to the model: not all chat templates have a place for them.
 func (l *Language) AskWith(msgs []data.Message, tools json.RawMessage, begun string) (ids []int32, told bool, err error) {
+	return l.ask(l.trained.Rows.Template.Chat(msgs), tools, begun)
+}
+
+func (l *Language) ask(msgs []data.Message, tools json.RawMessage, begun string) (ids []int32, told bool, err error) {
 	if l.dialogues == nil {
 		return nil, false, errors.New("the model has no chat template: ask with plain text")
 	}

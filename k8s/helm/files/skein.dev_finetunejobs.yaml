@@ -456,6 +456,43 @@ spec:
                     description: 'true: a new order each epoch, from the seed; false:
                       file order'
                     type: boolean
+                  template:
+                    properties:
+                      answer:
+                        description: 'the assistant''s answer, such as ''{"label":
+                          "{{stars}}"}''; JSON stays valid whatever the cells hold'
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                      completion:
+                        description: its completion
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                      prompt:
+                        description: a prompt made of text and columns, without a
+                          chat template
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                      question:
+                        description: 'the user''s message, made of text and columns,
+                          such as ''Review of {{product}}: {{text}}'''
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                      system:
+                        description: system message of chats that have none; exported
+                          with the model, like all of data.template
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                      text:
+                        description: plain text made of text and columns
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                    type: object
                   tooLong:
                     description: split, truncate or drop examples longer than sequenceLength;
                       they are counted and reported
