@@ -14,7 +14,7 @@ import (
 	"github.com/skein-ml/skein/worker/trainer"
 )
 
-// Choices are settings that change the time of a step, but not its bits.
+// Choices are settings that change the time of a step, and on a processor not its bits. A micro-batch is one gradient group.
 type Choices struct {
 	Micro         int // sequences in a micro-batch; 0: one, which was the fastest in measurements and needs the least memory
 	Checkpointing model.Checkpointing
@@ -56,7 +56,7 @@ func NewStepper(dev device.Device, w Workload, c Choices) (*Stepper, error) {
 func (w Workload) config(c Choices) trainer.Config {
 	return trainer.Config{
 		Model: w.Model, Adapter: w.Adapter, Quantize: w.Quantize, WorldSize: 1, Precision: w.Precision, Stage: cmp.Or(c.Stage, shard.StageOptimizer),
-		Batch:         trainer.Batching{Global: w.Batch, Micro: c.Micro, SeqLen: w.SeqLen},
+		Batch:         trainer.Batching{Global: w.Batch, Micro: c.Micro, Group: c.Micro, SeqLen: w.SeqLen},
 		Optimizer:     optim.Settings{Beta1: 0.9, Beta2: 0.999, Epsilon: 1e-8, WeightDecay: 0.01, Clip: 1},
 		Schedule:      optim.Schedule{Kind: optim.Constant, Peak: 1e-4},
 		Order:         shard.Order{Samples: 1 << 20, GlobalBatch: int64(w.Batch)},

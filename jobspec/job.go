@@ -169,6 +169,7 @@ type Train struct { // lists are pointers: a Train can be compared
 	Epochs                  float64                 `json:"epochs,omitempty" doc:"passes over the training data; set this or steps"`
 	GlobalBatch             int                     `json:"globalBatch" doc:"sequences per step, over all ranks; a multiple of cluster.worldSize"`
 	MicroBatch              MicroBatch              `json:"microBatch" doc:"sequences per forward and backward pass on one rank: auto, or a divisor of globalBatch / worldSize; does not affect the result"`
+	GradientGroup           int                     `json:"gradientGroup,omitempty" doc:"on GPUs with cuBLASLt, sequences whose weight gradient is one matmul, which is faster; it divides microBatch, and affects the result there; default: 1"`
 	Precision               Precision               `json:"precision" doc:"bf16 (with fp32 master weights and accumulation), fp32, or high: fp32 matmuls emulated by three in bf16, on kernels that end with -high"`
 	NumericClass            string                  `json:"numericClass" doc:"auto, or the kernels to pin, as skein doctor lists them: amx-bf16, avx512, avx2, generic and others"`
 	ActivationCheckpointing ActivationCheckpointing `json:"activationCheckpointing" doc:"none; selective: recompute each layer's first MLP matmul; full: keep only each layer's input. Trades time for memory; does not affect the result"`
@@ -289,6 +290,9 @@ func (j *Job) Path(p string) string {
 	}
 	return filepath.Join(j.dir, p)
 }
+
+// Group is how many sequences have their weight gradient computed together. A micro-batch is a multiple of it.
+func (t *Train) Group() int { return max(1, t.GradientGroup) }
 
 // high means the fastest kernels of precision high.
 const high = "high"

@@ -99,6 +99,9 @@ func (j *Job) Resolve(f Facts) (*Resolved, error) {
 	if f.MicroBatch < 1 || perRank%f.MicroBatch != 0 {
 		return nil, fmt.Errorf("train.microBatch: %d does not divide the %d sequences of a rank", f.MicroBatch, perRank)
 	}
+	if group := j.Train.Group(); f.MicroBatch%group != 0 {
+		return nil, fmt.Errorf("train.microBatch: %d is no multiple of train.gradientGroup %d", f.MicroBatch, group)
+	}
 	r := &Resolved{Version: j.Train.Schedule.version(), Job: *j, ModelHash: f.ModelHash, DataHash: f.DataHash, Sequences: f.Sequences}
 	if f := j.fetched; f != nil {
 		r.Revisions = f.Revisions
@@ -254,6 +257,9 @@ func (t Train) termsGiven() (terms []Term) {
 		if len(x.names) > 0 {
 			terms = append(terms, Term{x.path, strings.Join(x.names, ",")})
 		}
+	}
+	if t.Group() > 1 {
+		terms = append(terms, Term{"train.gradientGroup", strconv.Itoa(t.Group())})
 	}
 	if d := o.LayerDecay; d != 0 && d != 1 {
 		terms = append(terms, Term{"train.optimizer.layerDecay", exact(d)})

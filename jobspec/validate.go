@@ -333,6 +333,10 @@ func (c *checker) batches(t *Train, worldSize int) {
 	c.that(m >= 0, "train.microBatch", "is %d; give auto or a number from 1 up", m)
 	c.that(m <= 0 || perRank%m == 0, "train.microBatch", "is %d, which does not divide the %d sequences of a rank (globalBatch %d / worldSize %d); use auto or one of %s",
 		m, perRank, t.GlobalBatch, worldSize, divisors(perRank))
+	group := t.Group()
+	c.that(t.GradientGroup >= 0 && perRank%group == 0, "train.gradientGroup", "is %d, which does not divide the %d sequences of a rank (globalBatch %d / worldSize %d); use one of %s",
+		t.GradientGroup, perRank, t.GlobalBatch, worldSize, divisors(perRank))
+	c.that(m <= 0 || perRank%group != 0 || m%group == 0, "train.microBatch", "is %d, and has to hold whole groups of %d sequences (train.gradientGroup); use auto or a multiple of %[2]d", m, group)
 }
 
 func (c *checker) optimizer(o *Optimizer) {

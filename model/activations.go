@@ -173,6 +173,10 @@ func (m *Model) workspaceNeed() int64 {
 		sh := base
 		sh.In, sh.Out = in, out
 		need = max(need, m.dev.Need(op, sh))
+		if op == device.OpLinearDW || op == device.OpHeadLoss {
+			sh.Seq = m.groupRows()
+			need = max(need, m.dev.Need(op, sh))
+		}
 	}
 	products := func(list ...product) {
 		for _, p := range list {

@@ -189,3 +189,12 @@ func (l *Slots) group(ids []int32) (order, starts []int32) {
 	l.starts = append(l.starts, int32(len(l.order)))
 	return l.order, l.starts
 }
+
+// groupRows is the number of rows over which the gradient of one of the model's own matrices is summed at once: those of a
+// sequence, or of a group of them on a device that is faster so. Other devices cut every sequence into blocks.
+func (m *Model) groupRows() int {
+	if m.opt.Group > 1 && m.dev.Info().WholeSequences {
+		return m.opt.Group * m.opt.SeqLen
+	}
+	return m.opt.SeqLen
+}

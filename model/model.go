@@ -36,6 +36,7 @@ type Options struct {
 	DType         device.DType // type of weights and activations: F32 or BF16
 	SeqLen        int          // T, tokens of one sequence
 	Sequences     int          // most sequences in one micro-batch
+	Group         int          // sequences whose weight gradient is one product, on a device with WholeSequences; 0: one
 	Checkpointing Checkpointing
 	ForwardOnly   bool // the model runs no backward and needs no gradient buffers
 	SlotsMax      int  // most distinct ids that a rank reads in one step; 0: tokens of a micro-batch

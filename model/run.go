@@ -166,9 +166,12 @@ func (m *Model) headBackward(s device.Stream, work []Work, scale float32, hooks 
 // scratch.
 func (m *Model) headLoss(s device.Stream, scale float32, loss, nll, dw device.Tensor) {
 	v := m.now.view
-	x := m.scratch.rows(v.n)
+	x, seq := m.scratch.rows(v.n), m.opt.SeqLen
+	if !dw.IsZero() {
+		seq = m.groupRows()
+	}
 	m.dev.HeadLoss(s, device.HeadLossArgs{
-		X: m.finalNorm(s), W: m.weights.head, Targets: v.targets, Seq: m.opt.SeqLen, Scale: scale, Cap: float32(m.cfg.LogitCap), Smooth: float32(m.opt.Smoothing),
+		X: m.finalNorm(s), W: m.weights.head, Targets: v.targets, Seq: seq, Scale: scale, Cap: float32(m.cfg.LogitCap), Smooth: float32(m.opt.Smoothing),
 		Loss: loss, NLL: nll, DX: x.c2, DW: dw, Of: m.headTokens(),
 	}, m.ws)
 	m.scale(s, x.c2, m.cfg.LogitFactor())

@@ -264,6 +264,6 @@ func (m *Model) weightGrad(s device.Stream, parts []gradPart, dy, x device.Tenso
 		if w.IsZero() { // the product with one column of x costs next to nothing
 			w, x = m.trainedPart.column.RowRange(0, p.hi-p.lo), x.ColRange(0, 1)
 		}
-		m.dev.LinearDW(s, w, p.b, dy.ColRange(p.lo, p.hi), x, m.opt.SeqLen, m.ws)
+		m.dev.LinearDW(s, w, p.b, dy.ColRange(p.lo, p.hi), x, m.groupRows(), m.ws)
 	}
 }

@@ -43,6 +43,7 @@ type MemoryInput struct {
 	WorkersMax    int
 	MicroBatch    int // sequences of one forward and backward
 	MicroBatches  int // micro-batches of a rank in one step
+	Group         int // the job's train.gradientGroup, of which MicroBatch is a multiple
 	Checkpointing Checkpointing
 	SparseRows    int   // most distinct ids that a rank reads in a step, which are rows of the embedding's sparse gradient
 	WireBF16      bool  // whether the ring keeps copies in bf16
@@ -226,7 +227,11 @@ func remedy(in MemoryInput, budget int64) string {
 		try("--set cluster.zero=3", func(c *MemoryInput) { c.Stage = StageWeights })
 	}
 	if in.MicroBatch > 1 {
-		try("--set train.microBatch=1", func(c *MemoryInput) { c.MicroBatch = 1 })
+		advice := "--set train.microBatch=1"
+		if in.Group > 1 {
+			advice += " --set train.gradientGroup=1"
+		}
+		try(advice, func(c *MemoryInput) { c.MicroBatch = 1 })
 	}
 	if in.Checkpointing == KeepAll {
 		try("--set train.activationCheckpointing=selective", func(c *MemoryInput) { c.Checkpointing = KeepSome })

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/skein-ml/skein/device/cuda"
+	"github.com/skein-ml/skein/internal/short"
 )
 
 // The bits of cuBLASLt are those of its version. Machines that have no version in common work together with own kernels, and
@@ -95,5 +96,25 @@ func TestLongSequencesOnTheGPUHaveTheBitsOfAnyMicroBatch(t *testing.T) {
 		if hash != first {
 			t.Errorf("%v: the job ends on %s, with single sequences on %s", more, hash, first)
 		}
+	}
+}
+
+// With train.gradientGroup cuBLASLt sums over several sequences at once, also over short ones.
+func TestAGradientGroupHasTheBitsOfAnyMicroBatchThatHoldsIt(t *testing.T) {
+	short.Skip(t)
+	job := gpuJob(t, "llama")
+	withLibrary(t)
+	job.Edit(t, "model/config.json", `"max_position_embeddings": 64`, `"max_position_embeddings": 256`)
+	run := func(more ...string) string {
+		set := []string{"data.sequenceLength=256", "train.steps=1", "train.schedule.warmupSteps=0", "train.globalBatch=4", "cluster.worldSize=1", "cluster.protect=checkpoint"}
+		hash, _ := alone(t, job, append(set, more...)...)
+		return hash
+	}
+	want := run("train.gradientGroup=2", "train.microBatch=2")
+	if got := run("train.gradientGroup=2", "train.microBatch=4"); got != want {
+		t.Errorf("two groups in a micro-batch end on %s, one on %s", got, want)
+	}
+	if run() == want {
+		t.Error("single sequences have the bits of groups, so this test shows nothing")
 	}
 }

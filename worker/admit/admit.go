@@ -245,7 +245,7 @@ func trainerConfig(c config.Config, spec *jobspec.Resolved) trainer.Config {
 	t, o := j.Train, j.Train.Optimizer
 	cfg := trainer.Config{
 		Model: c, Adapter: AdapterOf(j), Freeze: FreezeOf(j), Quantize: j.Model.NF4(), Smoothing: t.LabelSmoothing, Dropout: t.Dropout, WorldSize: j.Cluster.WorldSize, Stage: shard.Stage(*j.Cluster.Zero),
-		Batch:     trainer.Batching{Global: t.GlobalBatch, Micro: int(t.MicroBatch), SeqLen: j.Data.SequenceLength},
+		Batch:     trainer.Batching{Global: t.GlobalBatch, Micro: int(t.MicroBatch), Group: t.Group(), SeqLen: j.Data.SequenceLength},
 		Optimizer: settings(o),
 		Schedule:  ScheduleOf(spec),
 		Order:     shard.Order{Seed: t.Seed, Samples: spec.Sequences, GlobalBatch: int64(t.GlobalBatch), Sequential: !*j.Data.Shuffle, Total: spec.Samples()},

@@ -57,7 +57,7 @@ func counted(ctx context.Context, env Env, job *jobspec.Job, spec data.Spec, enc
 	if err != nil || found == nil {
 		return 0, err
 	}
-	r, err := job.Resolve(jobspec.Facts{Sequences: found.TrainManifest.Report.Packs, MicroBatch: 1})
+	r, err := job.Resolve(jobspec.Facts{Sequences: found.TrainManifest.Report.Packs, MicroBatch: job.Train.Group()})
 	if err != nil {
 		return 0, err
 	}

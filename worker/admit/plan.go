@@ -30,7 +30,7 @@ func memoryInput(dev device.Device, c config.Config, job *jobspec.Job, table sha
 	in := shard.MemoryInput{
 		Table: table, GradOrder: model.GradOrder(c, MethodOf(job)), Hidden: c.Hidden, Model: measured(dev, c, job),
 		Stage: shard.Stage(*job.Cluster.Zero), WorkersMin: workers, WorkersMax: workers,
-		MicroBatch: micro, MicroBatches: share / micro, SparseRows: MethodOf(job).EmbeddingRows(c, share*job.Data.SequenceLength),
+		MicroBatch: micro, MicroBatches: share / micro, Group: job.Train.Group(), SparseRows: MethodOf(job).EmbeddingRows(c, share*job.Data.SequenceLength),
 		WireBF16: job.Cluster.Wire == jobspec.WireBF16, Mirror: job.Cluster.Protect == jobspec.ProtectMirror,
 	}
 	in.Offload, in.Offloads = job.Resources.Offload, dev.Info().Offloads
@@ -53,7 +53,7 @@ func measured(dev device.Device, c config.Config, job *jobspec.Job) func(shard.M
 	return func(use shard.ModelUse) shard.ModelBytes {
 		b, ok := known[use]
 		if !ok {
-			batch := trainer.Batching{Global: job.Train.GlobalBatch, Micro: use.MicroBatch, SeqLen: job.Data.SequenceLength}
+			batch := trainer.Batching{Global: job.Train.GlobalBatch, Micro: use.MicroBatch, Group: job.Train.Group(), SeqLen: job.Data.SequenceLength}
 			opt := trainer.ModelOptions(trainer.Config{Model: c, Precision: precision, Batch: batch, WorldSize: job.Cluster.WorldSize,
 				Adapter: AdapterOf(job), Freeze: FreezeOf(job), Quantize: job.Model.NF4(), Stage: use.Stage, Checkpointing: model.Checkpointing(use.Checkpointing)})
 			// A model that cannot be made is refused before anything is planned.
@@ -68,22 +68,22 @@ func measured(dev device.Device, c config.Config, job *jobspec.Job) func(shard.M
 // weights' bits do not depend on it.
 func microBatch(dev device.Device, c config.Config, job *jobspec.Job, table shard.Table, workers int, budget int64) (int, shard.Memory) {
 	share := job.Train.GlobalBatch / job.Cluster.WorldSize
-	fixed := int(job.Train.MicroBatch)
+	fixed, group := int(job.Train.MicroBatch), job.Train.Group()
 	memory := func(n int) shard.Memory {
 		in := memoryInput(dev, c, job, table, workers, n)
 		in.Budget = budget
 		return shard.MemoryOn(in, workers)
 	}
-	for n := share; n >= 1; n-- {
+	for n := share; n >= group; n -= group {
 		if share%n != 0 || fixed > 0 && n != fixed {
 			continue
 		}
 		m := memory(n)
-		if fixed > 0 || n == 1 || budget == 0 || m.Total() <= budget && m.OnDisk == 0 { // the disk takes more time than a larger micro-batch saves
+		if fixed > 0 || n == group || budget == 0 || m.Total() <= budget && m.OnDisk == 0 { // the disk takes more time than a larger micro-batch saves
 			return n, m
 		}
 	}
-	return 1, memory(1)
+	return group, memory(group)
 }
 
 // fit refuses a job that needs more memory than it may use.

@@ -45,7 +45,7 @@ func oneOf(ways []string) string {
 func TooLong(dev device.Device, c config.Config, job *jobspec.Job, on Cluster) error {
 	// As many GPUs as can be, with a sequence each.
 	with := *job
-	with.Train.GlobalBatch, with.Cluster.WorldSize, with.Train.MicroBatch = shard.WorldSizeMax, shard.WorldSizeMax, 0
+	with.Train.GlobalBatch, with.Cluster.WorldSize, with.Train.MicroBatch, with.Train.GradientGroup = shard.WorldSizeMax, shard.WorldSizeMax, 0, 0
 	on.Nodes, on.PerNode = shard.WorldSizeMax, 1
 	r, err := Of(dev, c, &with, on)
 	if err != nil || r.Fits {

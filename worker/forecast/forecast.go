@@ -4,6 +4,7 @@ package forecast
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/skein-ml/skein/device"
 	"github.com/skein-ml/skein/jobspec"
@@ -110,7 +111,10 @@ func Of(dev device.Device, c config.Config, job *jobspec.Job, on Cluster) (best 
 	on.Nodes = (world + on.PerNode - 1) / on.PerNode
 	on.describe(c, job, share)
 	limit := int64(on.Card.Memory * 1e9 * (1 - spare))
-	micros := divisors(share)
+	micros := slices.DeleteFunc(divisors(share), func(m int) bool { return m%job.Train.Group() != 0 })
+	if len(micros) == 0 {
+		return best, fmt.Errorf("train.gradientGroup: is %d, and each of %d ranks has %d sequences of a step", job.Train.Group(), world, share)
+	}
 	if m := int(job.Train.MicroBatch); m > 0 && on.Fixed("train.microBatch") {
 		if share%m != 0 {
 			return best, fmt.Errorf("train.microBatch: is %d, and each of %d ranks has %d sequences of a step", m, world, share)

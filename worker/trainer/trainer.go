@@ -72,6 +72,7 @@ type Disk struct {
 type Batching struct {
 	Global int // sequences of a step, a multiple of the world size
 	Micro  int // sequences of one forward and backward; divides the rank's share; never changes a bit
+	Group  int // see [model.Options]; divides Micro
 	SeqLen int // tokens of a sequence
 }
 
@@ -85,6 +86,9 @@ func (c Config) Validate() error {
 	}
 	if share := c.Batch.Global / c.WorldSize; c.Batch.Micro < 1 || share%c.Batch.Micro != 0 {
 		return fmt.Errorf("micro-batch %d does not divide the %d sequences that a rank reads in a step", c.Batch.Micro, share)
+	}
+	if c.Batch.Micro%max(1, c.Batch.Group) != 0 {
+		return fmt.Errorf("micro-batch %d is no multiple of the gradient group %d", c.Batch.Micro, c.Batch.Group)
 	}
 	if err := shard.CheckStage(c.Stage); err != nil {
 		return err
@@ -325,7 +329,7 @@ func newIdle(dev device.Device, cfg Config, samples Samples, base *Base) (_ *Tra
 // ModelOptions are the options of the model that a trainer makes from a configuration.
 func ModelOptions(cfg Config) model.Options {
 	opt := model.Options{
-		DType: cfg.Precision, SeqLen: cfg.Batch.SeqLen, Sequences: cfg.Batch.Micro, Checkpointing: cfg.Checkpointing,
+		DType: cfg.Precision, SeqLen: cfg.Batch.SeqLen, Sequences: cfg.Batch.Micro, Group: cfg.Batch.Group, Checkpointing: cfg.Checkpointing,
 		SlotsMax: max(cfg.slots(), 1), BucketAlign: cfg.WorldSize * shard.Align, Adapter: cfg.Adapter, Freeze: cfg.Freeze, Quantize: cfg.Quantize, Smoothing: cfg.Smoothing, Dropout: cfg.Dropout,
 	}
 	if cfg.cutsWeights() {
