@@ -100,7 +100,7 @@ func Suggest(s Seen) Suggestion {
 	} else if epochs, err := strconv.ParseFloat(s.setting("train.epochs"), 64); err == nil {
 		r.Steps, r.Epochs = r.stepsOf(epochs), 0
 	}
-	r.LearningRate = rateFor(s.Parameters, s.lora())
+	r.LearningRate = UsualRate(s.Parameters, Method(s.setting("method")))
 	if m := Method(s.setting("method")); m == MethodIA3 || m.Precedes() { // their rates do not depend on the model's size
 		usual := Job{Method: m}
 		usual.EnsureDefaults()
@@ -160,14 +160,14 @@ func (s Seen) padding(length int) float64 {
 // lora tells whether the user has chosen to train an adapter.
 func (s Seen) lora() bool { return s.setting("method") == string(MethodLoRA) }
 
-// rateFor returns a learning rate that suits models with the given number of parameters. Adapters need about ten
+// UsualRate returns a learning rate that suits models with the given number of parameters. Adapters need about ten
 // times the rate for all weights.
-func rateFor(parameters int64, lora bool) string {
+func UsualRate(parameters int64, m Method) string {
 	for _, x := range []struct {
 		below         int64
 		full, adapter string
 	}{{200e6, "3e-4", "2e-3"}, {500e6, "1e-4", "1e-3"}, {1500e6, "5e-5", "5e-4"}, {4000e6, "2e-5", "2e-4"}, {math.MaxInt64, "1e-5", "1e-4"}} {
-		if parameters < x.below && lora {
+		if parameters < x.below && m == MethodLoRA {
 			return x.adapter
 		} else if parameters < x.below {
 			return x.full

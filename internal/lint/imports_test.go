@@ -72,6 +72,7 @@ const policy = `
 	worker/admit, worker/measure, eval/compare, eval/skills, eval/task, eval/judge < worker/inference
 	worker/publish, worker/inference < worker
 	worker/inference < serve
+	worker, worker/forecast < advise
 
 	# Path of control. It moves names and numbers, never tensors: nothing of the
 	# path of data but arithmetic. The deciders sit above the state that they read.
@@ -111,7 +112,7 @@ const policy = `
 	worker/trainer, device/cpu < bench
 
 	# Binaries and tools see everything; nothing sees them.
-	bench, sim, worker, worker/forecast, serve, data/check, data/review, coordinator, client, fleet, web, report, device/cpu, device/cuda, device/opaque, k8s/operator, k8s/access/accesstest < cmd, examples, scripts
+	advise, bench, sim, worker, worker/forecast, serve, data/check, data/review, coordinator, client, fleet, web, report, device/cpu, device/cuda, device/opaque, k8s/operator, k8s/access/accesstest < cmd, examples, scripts
 `
 
 func TestImportsFollowPolicy(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/skein-ml/skein/data"
@@ -116,37 +115,14 @@ func (x *comparison) heldOut(ctx context.Context, c *contestant, m *opened) (err
 
 // prompt is the question of a row as a model takes it.
 func (x *comparison) prompt(l *pretrained.Language, row asked, helped bool) ([]int32, error) {
-	before := x.examples
 	if !helped {
-		before = nil
+		return FewShot(l, "", nil, row.Example)
 	}
-	if row.Schema == data.SchemaCompletion {
-		var text strings.Builder
-		if helped && x.System != "" {
-			text.WriteString(x.System + "\n\n")
-		}
-		for _, e := range before {
-			text.WriteString(e.Prompt + e.Completion + "\n\n")
-		}
-		ids, _, err := l.Completion(text.String()+row.Prompt, row.Completion)
-		return ids, err
+	var examples []data.Example
+	for _, e := range x.examples {
+		examples = append(examples, e.Example)
 	}
-	msgs := row.msgs
-	var said []data.Message
-	if msgs[0].Role == "system" {
-		said, msgs = msgs[:1:1], msgs[1:]
-	}
-	if helped && x.System != "" {
-		said = []data.Message{{Role: "system", Content: x.System}}
-	}
-	for _, e := range before {
-		own := e.msgs
-		if own[0].Role == "system" {
-			own = own[1:]
-		}
-		said = append(append(said, own...), data.Message{Role: "assistant", Content: e.want})
-	}
-	return l.Ask(append(said, msgs...), row.Tools)
+	return FewShot(l, x.System, examples, row.Example)
 }
 
 // event is what is told of the contestant.

@@ -769,6 +769,12 @@ spec:
                     maximum: 1048576
                     minimum: 1
                     type: integer
+                  gradientGroup:
+                    description: 'on GPUs with cuBLASLt, sequences whose weight gradient
+                      is one matmul, which is faster; it divides microBatch, and affects
+                      the result there; default: 1'
+                    format: int64
+                    type: integer
                   labelSmoothing:
                     description: label smoothing, such as 0.1; reported losses are
                       unsmoothed
