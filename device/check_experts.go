@@ -14,10 +14,17 @@ func (c check) choices(r Routing, rows, experts int) int {
 }
 
 // CheckRoute checks the operands of Route and returns K.
-func CheckRoute(r Routing, p Tensor) int {
+func CheckRoute(r Routing, p Tensor, how Router) int {
 	c := check{"Route"}
 	c.tensor("p", p, F32, p.Rows, p.Cols)
-	return c.choices(r, p.Rows, p.Cols)
+	k := c.choices(r, p.Rows, p.Cols)
+	if !how.Bias.IsZero() {
+		c.tensor("Bias", how.Bias, F32, 1, p.Cols)
+	}
+	if n := how.Groups; n > 1 && (n > GroupsMax || p.Cols%n != 0 || how.RowGroups > n || how.RowGroups*(p.Cols/n) < max(k, 1) || how.Pairs && p.Cols == n) {
+		c.fail("%d of %d experts from %d of %d groups", k, p.Cols, how.RowGroups, n)
+	}
+	return k
 }
 
 // CheckRouteGrad checks the operands of RouteGrad and returns K.

@@ -143,7 +143,7 @@ func (x expertScratch) of(a expertActs) expertScratch {
 func (m *Model) expertsInner(s device.Stream, x scratch, w *expertWeights, a expertActs, in device.Tensor) {
 	e := x.experts.of(a)
 	m.dev.Linear(s, a.p, in, w.router, device.Epilogue{}, m.ws)
-	m.dev.Route(s, a.routing, a.p, m.cfg.ExpertsNormed)
+	m.dev.Route(s, a.routing, a.p, device.Router{Normed: m.cfg.ExpertsNormed})
 	m.dev.Embed(s, e.c, in, a.routing.Rows)
 	m.dev.LinearEach(s, a.inner, e.c, w.inner, a.routing.Starts, m.ws)
 }
@@ -194,7 +194,7 @@ func (m *Model) expertsBackward(s device.Stream, x scratch, w *layerWeights, kep
 	}
 	d.LinearDXEach(s, e.c, a.inner, w.experts.inner, r.Starts, m.ws)
 
-	d.RouteGrad(s, e.dLogits, e.dShares, a.p, r, m.cfg.ExpertsNormed)
+	d.RouteGrad(s, e.dLogits, e.dShares, a.p, r, device.Router{Normed: m.cfg.ExpertsNormed})
 	if !g.experts.router.IsZero() {
 		d.LinearDW(s, g.experts.router, device.Tensor{}, e.dLogits, in, seq, m.ws)
 	}

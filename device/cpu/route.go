@@ -1,6 +1,7 @@
 package cpu
 
 import (
+	"math"
 	"sort"
 	"unsafe"
 
@@ -28,18 +29,23 @@ func (r *routing) expert(slot int32) int {
 	return sort.Search(len(r.starts)-1, func(e int) bool { return r.starts[e+1] > slot })
 }
 
-// route is the task of Route: softmax and the choice of experts. The chosen experts are kept in slots until all rows
+// route is the task of Route: scores and the choice of experts. The chosen experts are kept in slots until all rows
 // have chosen.
 type route struct {
 	p    kernel.Matrix
 	r    routing
+	how  device.Router
+	bias []float32 // nil: none
 	step int
 }
 
-// Route sends each row to its most probable experts.
-func (d *Device) Route(s device.Stream, r device.Routing, p device.Tensor, normed bool) {
-	k := device.CheckRoute(r, p)
-	t := route{d.matrix(p), d.routing(r, k), max(1, pieceElements/(16*p.Cols))}
+// Route sends each row to its best experts.
+func (d *Device) Route(s device.Stream, r device.Routing, p device.Tensor, how device.Router) {
+	k := device.CheckRoute(r, p, how)
+	t := route{d.matrix(p), d.routing(r, k), how, nil, max(1, pieceElements/(16*p.Cols))}
+	if !how.Bias.IsZero() {
+		t.bias = f32s(d.ptr(how.Bias), 0, p.Cols)
+	}
 	st := d.begin(s)
 	if st == nil {
 		return
@@ -47,14 +53,20 @@ func (d *Device) Route(s device.Stream, r device.Routing, p device.Tensor, norme
 	defer st.end()
 	d.jobs.route = t
 	d.pool.Run(pieces(p.Rows, t.step), &d.jobs.route)
-	t.arrange(normed)
+	t.arrange()
 }
 
 func (t *route) Piece(i, _ int) {
 	for r := i * t.step; r < min((i+1)*t.step, t.p.Rows); r++ {
 		p := f32s(t.p.P, r*t.p.Ld, t.p.Cols)
-		softmax(p)
-		choose(t.r.slots[r*t.r.k:(r+1)*t.r.k], p)
+		if t.how.Sigmoid {
+			for e, v := range p {
+				p[e] = 1 / (1 + expf(-v))
+			}
+		} else {
+			softmax(p)
+		}
+		t.choose(t.r.slots[r*t.r.k:(r+1)*t.r.k], p)
 	}
 }
 
@@ -73,22 +85,64 @@ func softmax(x []float32) {
 	}
 }
 
-// choose finds the largest elements of p, in descending order, and of equal ones the first.
-func choose(best []int32, p []float32) {
-	for e, v := range p {
-		at := min(e, len(best))
-		for at > 0 && v > p[best[at-1]] {
-			at--
+// merit is the number by which expert e is chosen.
+func (t *route) merit(p []float32, e int) float32 {
+	if t.bias == nil {
+		return p[e]
+	}
+	return p[e] + t.bias[e]
+}
+
+// groups returns a bit for each group among whose experts a row chooses, and the size of a group.
+func (t *route) groups(p []float32) (open uint64, size int) {
+	if t.how.Groups <= 1 {
+		return 1, len(p)
+	}
+	size = len(p) / t.how.Groups
+	var merits [device.GroupsMax]float32
+	for g := range t.how.Groups {
+		first, second := float32(math.Inf(-1)), float32(math.Inf(-1))
+		for e := g * size; e < (g+1)*size; e++ {
+			v := t.merit(p, e)
+			first, second = max(first, v), max(second, min(first, v))
 		}
-		if at < len(best) {
-			copy(best[at+1:], best[at:min(e, len(best)-1)])
-			best[at] = int32(e)
+		if merits[g] = first; t.how.Pairs {
+			merits[g] += second
+		}
+	}
+	for range t.how.RowGroups {
+		best := -1
+		for g := range t.how.Groups {
+			if open>>g&1 == 0 && (best < 0 || merits[g] > merits[best]) {
+				best = g
+			}
+		}
+		open |= 1 << best
+	}
+	return open, size
+}
+
+// choose finds the best experts of a row, in descending order, and of equal ones the first.
+func (t *route) choose(best []int32, p []float32) {
+	open, size := t.groups(p)
+	n := 0
+	for lo := 0; open != 0; lo, open = lo+size, open>>1 {
+		for e := lo; e < lo+size && open&1 != 0; e++ {
+			at, v := n, t.merit(p, e)
+			for at > 0 && v > t.merit(p, int(best[at-1])) {
+				at--
+			}
+			if at < len(best) {
+				n = min(n+1, len(best))
+				copy(best[at+1:n], best[at:])
+				best[at] = int32(e)
+			}
 		}
 	}
 }
 
 // arrange assigns a slot to each choice, sorted by expert and then by row.
-func (t *route) arrange(normed bool) {
+func (t *route) arrange() {
 	r := &t.r
 	clear(r.starts)
 	for _, e := range r.slots {
@@ -97,19 +151,20 @@ func (t *route) arrange(normed bool) {
 	for e := range t.p.Cols {
 		r.starts[e+1] += r.starts[e]
 	}
-	sum := float32(1)
+	sum, factor := float32(1), t.how.Scale()
 	for i, e := range r.slots { // starts[e] moves to the end of e's slots, which is where those of e+1 start
 		row := i / r.k
 		p := f32s(t.p.P, row*t.p.Ld, t.p.Cols)
-		if normed && i%r.k == 0 {
+		if t.how.Normed && i%r.k == 0 {
 			sum = 0
 			for _, chosen := range r.slots[i : i+r.k] {
 				sum += p[chosen]
 			}
+			sum = max(sum, 1e-20)
 		}
 		slot := r.starts[e]
 		r.starts[e]++
-		r.rows[slot], r.shares[slot], r.slots[i] = int32(row), p[e]/sum, slot
+		r.rows[slot], r.shares[slot], r.slots[i] = int32(row), p[e]/sum*factor, slot
 	}
 	copy(r.starts[1:], r.starts[:t.p.Cols])
 	r.starts[0] = 0
@@ -120,15 +175,15 @@ type routeGrad struct {
 	out, p  kernel.Matrix
 	dShares []float32
 	r       routing
-	normed  bool
+	how     device.Router
 	step    int
 }
 
 // RouteGrad computes the gradient at the logits that Route was given.
-func (d *Device) RouteGrad(s device.Stream, dLogits, dShares, p device.Tensor, r device.Routing, normed bool) {
+func (d *Device) RouteGrad(s device.Stream, dLogits, dShares, p device.Tensor, r device.Routing, how device.Router) {
 	k := device.CheckRouteGrad(dLogits, dShares, p, r)
 	d.apart("RouteGrad", dLogits, dShares, p, r.Slots, r.Shares)
-	t := routeGrad{d.matrix(dLogits), d.matrix(p), f32s(d.ptr(dShares), 0, dShares.Cols), d.routing(r, k), normed, max(1, pieceElements/(4*p.Cols))}
+	t := routeGrad{d.matrix(dLogits), d.matrix(p), f32s(d.ptr(dShares), 0, dShares.Cols), d.routing(r, k), how, max(1, pieceElements/(4*p.Cols))}
 	if st := d.begin(s); st != nil {
 		defer st.end()
 		checkIndex("RouteGrad: slot", d.ptr(r.Slots), len(t.r.slots), len(t.r.slots))
@@ -137,25 +192,35 @@ func (d *Device) RouteGrad(s device.Stream, dLogits, dShares, p device.Tensor, r
 	}
 }
 
-// Piece computes the gradients of a few rows. A share is a result of the softmax over all experts' logits or, if
-// normed, over those of the chosen experts. So the gradient of a chosen expert's logit is share·(dShare − mean),
-// where mean is the average of dShare weighted by the shares. That of another expert's logit is −p·mean or, if
-// normed, 0.
+// Piece computes the gradients of a few rows. Let mean be the sum of share·dShare over the chosen experts.
+//
+// With softmax, a share comes from all experts' logits or, if normed, from those of the chosen. So the gradient of a chosen
+// expert's logit is share·(dShare − mean/factor), and that of another one −p·mean or, if normed, 0.
+//
+// With sigmoids it is (1 − p)·share·(dShare − mean/factor), without mean unless normed, and 0 for the others.
 func (t *routeGrad) Piece(i, _ int) {
 	for row := i * t.step; row < min((i+1)*t.step, t.p.Rows); row++ {
 		out, slots := at(t.out.P, t.out.DT, row*t.out.Ld, t.out.Cols), t.r.slots[row*t.r.k:(row+1)*t.r.k]
+		scores := f32s(t.p.P, row*t.p.Ld, t.p.Cols)
 		var mean float32
 		for _, slot := range slots {
 			mean += float32(t.r.shares[slot] * t.dShares[slot])
 		}
-		for e, p := range f32s(t.p.P, row*t.p.Ld, t.p.Cols) {
-			if t.normed {
+		if t.how.Sigmoid && !t.how.Normed {
+			mean = 0
+		}
+		for e, p := range scores {
+			if t.how.Normed {
 				p = 0
 			}
 			out.set(e, -float32(p*mean))
 		}
 		for _, slot := range slots {
-			out.set(t.r.expert(slot), t.r.shares[slot]*(t.dShares[slot]-mean))
+			e, grad := t.r.expert(slot), t.r.shares[slot]*(t.dShares[slot]-mean/t.how.Scale())
+			if t.how.Sigmoid {
+				grad *= 1 - scores[e]
+			}
+			out.set(e, grad)
 		}
 	}
 }

@@ -58,17 +58,22 @@ type route struct {
 	dLogits           mat
 	fault             uintptr
 	rows, experts, k  int64
-	normed, unused    int32
+	bias              uintptr
+	factor            float32
+	normed, sigmoid   int32
+	groups, rowGroups int32
+	pairs             int32
 }
 
-func (d *Device) route(r device.Routing, p device.Tensor, k int, normed bool) route {
+func (d *Device) route(r device.Routing, p device.Tensor, k int, how device.Router) route {
 	return route{p: d.mat(p), of: d.at(r.Rows.Buf), starts: d.at(r.Starts.Buf), slots: d.at(r.Slots.Buf), shares: d.at(r.Shares.Buf),
-		fault: d.faulty, rows: int64(p.Rows), experts: int64(p.Cols), k: int64(k), normed: flag(normed)}
+		fault: d.faulty, rows: int64(p.Rows), experts: int64(p.Cols), k: int64(k), bias: d.mat(how.Bias).p, factor: how.Scale(),
+		normed: flag(how.Normed), sigmoid: flag(how.Sigmoid), groups: int32(how.Groups), rowGroups: int32(how.RowGroups), pairs: flag(how.Pairs)}
 }
 
 // Route is the operation of package device.
-func (d *Device) Route(s device.Stream, r device.Routing, p device.Tensor, normed bool) {
-	a, own := d.route(r, p, device.CheckRoute(r, p), normed), d.stream(s)
+func (d *Device) Route(s device.Stream, r device.Routing, p device.Tensor, how device.Router) {
+	a, own := d.route(r, p, device.CheckRoute(r, p, how), how), d.stream(s)
 	rows, warp := extent{pieces(p.Rows, blockThreads), 1, 1}, extent{32, 1, 1}
 	launch(own, "route_choose", rows, extent{blockThreads, 1, 1}, 0, a)
 	launch(own, "route_count", extent{p.Cols + 1, 1, 1}, warp, 0, a)
@@ -77,8 +82,8 @@ func (d *Device) Route(s device.Stream, r device.Routing, p device.Tensor, norme
 }
 
 // RouteGrad is the operation of package device.
-func (d *Device) RouteGrad(s device.Stream, dLogits, dShares, p device.Tensor, r device.Routing, normed bool) {
-	a := d.route(r, p, device.CheckRouteGrad(dLogits, dShares, p, r), normed)
+func (d *Device) RouteGrad(s device.Stream, dLogits, dShares, p device.Tensor, r device.Routing, how device.Router) {
+	a := d.route(r, p, device.CheckRouteGrad(dLogits, dShares, p, r), how)
 	a.dLogits, a.dShares = d.mat(dLogits), d.at(dShares.Buf)
 	launch(d.stream(s), of("route_grad", dLogits.DT), extent{pieces(p.Rows, blockThreads), 1, 1}, extent{blockThreads, 1, 1}, 0, a)
 }

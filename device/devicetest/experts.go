@@ -1,6 +1,7 @@
 package devicetest
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -15,24 +16,53 @@ type routed struct {
 	k                   int
 }
 
-// experts returns the k most probable experts of each row, in descending order.
-func experts(p mat, k int) [][]int {
+// router is a [device.Router] with its bias on the host.
+type router struct {
+	device.Router
+	bias []float64 // nil: none
+}
+
+// on uploads the bias to the rig's device.
+func (how router) on(r *rig) device.Router {
+	if how.bias != nil {
+		how.Bias = r.make(device.F32, 1, len(how.bias), len(how.bias), encode(device.F32, how.bias))
+	}
+	return how.Router
+}
+
+// descending returns the places of x, from the largest number on.
+func descending(x []float64) []int {
+	order := make([]int, len(x))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(x[b], x[a]) })
+	return order
+}
+
+// experts returns the k best experts of each row, in descending order.
+func experts(p mat, k int, how router) [][]int {
 	all := make([][]int, p.rows)
 	for r := range all {
-		order := make([]int, p.cols)
-		for e := range order {
-			order[e] = e
+		merit := slices.Clone(p.row(r))
+		for e, b := range how.bias {
+			merit[e] += b
 		}
-		slices.SortStableFunc(order, func(a, b int) int {
-			switch x, y := p.at(r, a), p.at(r, b); {
-			case x > y:
-				return -1
-			case x < y:
-				return 1
+		if how.Groups > 1 {
+			groups, merits := slices.Collect(slices.Chunk(merit, p.cols/how.Groups)), make([]float64, how.Groups)
+			for g, group := range groups {
+				order := descending(group)
+				if merits[g] = group[order[0]]; how.Pairs {
+					merits[g] += group[order[1]]
+				}
 			}
-			return 0
-		})
-		all[r] = order[:k]
+			for _, g := range descending(merits)[how.RowGroups:] {
+				for e := range groups[g] {
+					groups[g][e] = math.Inf(-1)
+				}
+			}
+		}
+		all[r] = descending(merit)[:k]
 	}
 	return all
 }
@@ -52,12 +82,17 @@ func softmaxRows(x mat) mat {
 	return p
 }
 
-// routing sends each row to the k experts with the largest logits.
-func routing(logits mat, k int, normed bool) (p mat, to routed) {
+// routing sends each row to the k experts that are best for it.
+func routing(logits mat, k int, how router) (p mat, to routed) {
 	p = softmaxRows(logits)
+	if how.Sigmoid {
+		for i, v := range logits.v {
+			p.v[i] = 1 / (1 + math.Exp(-v))
+		}
+	}
 	n := logits.rows * k
 	to = routed{make([]int32, n), []int32{0}, make([]int32, n), newMat(1, n), k}
-	chosen, slot := experts(p, k), 0
+	chosen, slot := experts(p, k, how), 0
 	for e := range logits.cols {
 		for r, list := range chosen {
 			j := slices.Index(list, e)
@@ -65,13 +100,13 @@ func routing(logits mat, k int, normed bool) (p mat, to routed) {
 				continue
 			}
 			sum := 1.0
-			if normed {
+			if how.Normed {
 				sum = 0
 				for _, other := range list {
 					sum += p.at(r, other)
 				}
 			}
-			to.rows[slot], to.slots[r*k+j], to.shares.v[slot] = int32(r), int32(slot), p.at(r, e)/sum
+			to.rows[slot], to.slots[r*k+j], to.shares.v[slot] = int32(r), int32(slot), p.at(r, e)/sum*float64(how.Scale())
 			slot++
 		}
 		to.starts = append(to.starts, int32(slot))
@@ -80,12 +115,12 @@ func routing(logits mat, k int, normed bool) (p mat, to routed) {
 }
 
 // routingGrad is the gradient at the logits, by the chain rule through the probability of every expert.
-func routingGrad(dShares, logits mat, k int, normed bool) mat {
-	p, to := routing(logits, k, normed)
+func routingGrad(dShares, logits mat, k int, how router) mat {
+	p, to := routing(logits, k, how)
 	dLogits := newMat(p.rows, p.cols)
-	for r, list := range experts(p, k) {
+	for r, list := range experts(p, k, how) {
 		dp, sum, dot := make([]float64, p.cols), 1.0, 0.0
-		if normed {
+		if how.Normed {
 			sum = 0
 			for j, e := range list {
 				sum += p.at(r, e)
@@ -94,7 +129,7 @@ func routingGrad(dShares, logits mat, k int, normed bool) mat {
 		}
 		for j, e := range list {
 			dp[e] = dShares.v[to.slots[r*k+j]] / sum
-			if normed {
+			if how.Normed {
 				dp[e] -= dot / (sum * sum)
 			}
 		}
@@ -103,8 +138,10 @@ func routingGrad(dShares, logits mat, k int, normed bool) mat {
 				slope := -p.at(r, e) * p.at(r, other)
 				if e == other {
 					slope += p.at(r, e)
+				} else if how.Sigmoid {
+					continue
 				}
-				dLogits.add(r, other, d*slope)
+				dLogits.add(r, other, d*slope*float64(how.Scale()))
 			}
 		}
 	}
@@ -138,48 +175,75 @@ func expertTrials() []trial {
 	for _, dt := range bothTypes {
 		for i, sh := range expertShapes {
 			normed := i%2 == 0
+			how := router{Router: device.Router{Normed: normed}}
 			add := func(op string, call func(r *rig, s source) (func(), []result)) {
 				name := title(op, dt, "%v", sh)
 				all = append(all, trial{name, func(r *rig) (func(), []result) { return call(r, newSource(name)) }})
 			}
 			if dt == device.F32 {
-				add("Route", func(r *rig, s source) (func(), []result) { return routeCall(r, s, sh, normed) })
+				add("Route", func(r *rig, s source) (func(), []result) { return routeCall(r, s, sh, how) })
 			}
-			add("RouteGrad", func(r *rig, s source) (func(), []result) { return routeGradCall(r, s, dt, sh, normed) })
+			add("RouteGrad", func(r *rig, s source) (func(), []result) { return routeGradCall(r, s, dt, sh, how) })
 			add("LinearEach", func(r *rig, s source) (func(), []result) { return eachCall(r, s, dt, sh) })
 			add("ScaleRows", func(r *rig, s source) (func(), []result) { return scaleRowsCall(r, s, dt, sh, normed) })
 			add("SumSlots", func(r *rig, s source) (func(), []result) { return sumSlotsCall(r, s, dt, sh, normed) })
 		}
 	}
+	return append(all, routerTrials()...)
+}
+
+// routerTrials have the routers of DeepSeek V3 and V2, of ERNIE and of Llama 4, and the gate of a shared expert.
+func routerTrials() (all []trial) {
+	for i, x := range []struct {
+		sh     expertShape
+		how    device.Router
+		biased bool
+	}{
+		{expertShape{rows: 70, experts: 24, k: 5}, device.Router{Sigmoid: true, Normed: true, Factor: 2.5, Groups: 6, RowGroups: 2, Pairs: true}, true},
+		{expertShape{rows: 70, experts: 128, k: 3}, device.Router{Factor: 16, Groups: device.GroupsMax, RowGroups: 2}, false},
+		{expertShape{rows: 33, experts: 7, k: 2}, device.Router{Normed: true}, true},
+		{expertShape{rows: 33, experts: 5, k: 2}, device.Router{Sigmoid: true}, false},
+		{expertShape{rows: 300, experts: 1, k: 1}, device.Router{Sigmoid: true}, false},
+	} {
+		dt := bothTypes[i%2]
+		name := title("Route", dt, "%v, router %d", x.sh, i)
+		how := router{Router: x.how}
+		if x.biased {
+			how.bias = roundMat(scaled(newSource(name+" bias").normal(1, x.sh.experts), 0.2), device.F32).v
+		}
+		all = append(all, trial{name, func(r *rig) (func(), []result) { return routeCall(r, newSource(name), x.sh, how) }},
+			trial{title("RouteGrad", dt, "%v, router %d", x.sh, i), func(r *rig) (func(), []result) { return routeGradCall(r, newSource(name), dt, x.sh, how) }})
+	}
 	return all
 }
 
-func routeCall(r *rig, s source, sh expertShape, normed bool) (func(), []result) {
+func routeCall(r *rig, s source, sh expertShape, how router) (func(), []result) {
 	logits := roundMat(scaled(s.normal(sh.rows, sh.experts), 2), device.F32)
-	p, to := routing(logits, sh.k, normed)
+	p, to := routing(logits, sh.k, how)
 	pt, n := r.in(device.F32, logits), sh.rows*sh.k
 	flat := func(dt device.DType, cols int) device.Tensor { return r.make(dt, 1, cols, cols, nil) }
 	rt := device.Routing{Rows: flat(device.I32, n), Starts: flat(device.I32, sh.experts+1), Slots: flat(device.I32, n), Shares: flat(device.F32, n)}
-	return func() { r.d.Route(r.s, rt, pt, normed) }, []result{
+	on := how.on(r)
+	return func() { r.d.Route(r.s, rt, pt, on) }, []result{
 		{"p", pt, p, device.F32, false}, {"shares", rt.Shares, to.shares, device.F32, false}, {"rows", rt.Rows, integers(to.rows), device.I32, true},
 		{"starts", rt.Starts, integers(to.starts), device.I32, true}, {"slots", rt.Slots, integers(to.slots), device.I32, true},
 	}
 }
 
-func routeGradCall(r *rig, s source, dt device.DType, sh expertShape, normed bool) (func(), []result) {
+func routeGradCall(r *rig, s source, dt device.DType, sh expertShape, how router) (func(), []result) {
 	logits, dShares := scaled(s.normal(sh.rows, sh.experts), 2), roundMat(s.normal(1, sh.rows*sh.k), device.F32)
-	p, to := routing(logits, sh.k, normed)
-	want := routingGrad(dShares, logits, sh.k, normed)
-	if normed && sh.k == 1 { // a share that is always 1, so its gradient is 0
+	p, to := routing(logits, sh.k, how)
+	want := routingGrad(dShares, logits, sh.k, how)
+	if how.Normed && sh.k == 1 { // a share that is always 1, so its gradient is 0
 		want = newMat(sh.rows, sh.experts)
 	}
 	out, pt, dst, rt := r.out(dt, sh.rows, sh.experts), r.in(device.F32, p), r.in(device.F32, dShares), to.on(r)
-	return func() { r.d.RouteGrad(r.s, out, dst, pt, rt, normed) }, []result{{"dLogits", out, want, dt, false}}
+	return func() { r.d.RouteGrad(r.s, out, dst, pt, rt, how.Router) }, []result{{"dLogits", out, want, dt, false}}
 }
 
 // eachCall runs the three products of experts: forward, dx and dw.
 func eachCall(r *rig, s source, dt device.DType, sh expertShape) (func(), []result) {
-	_, to := routing(s.normal(sh.rows, sh.experts), sh.k, false)
+	_, to := routing(s.normal(sh.rows, sh.experts), sh.k, router{})
 	n := len(to.rows)
 	x, dy := roundMat(s.normal(n, sh.in), dt), roundMat(s.normal(n, sh.out), dt)
 	before := roundMat(s.normal(sh.experts*sh.out, sh.in), device.F32)
@@ -232,7 +296,7 @@ func scaleRowsCall(r *rig, s source, dt device.DType, sh expertShape, inPlace bo
 }
 
 func sumSlotsCall(r *rig, s source, dt device.DType, sh expertShape, withAdd bool) (func(), []result) {
-	_, to := routing(s.normal(sh.rows, sh.experts), sh.k, false)
+	_, to := routing(s.normal(sh.rows, sh.experts), sh.k, router{})
 	x, y := roundMat(s.normal(len(to.slots), sh.out), dt), newMat(sh.rows, sh.out)
 	var add device.Tensor
 	yt := r.out(dt, sh.rows, sh.out)
@@ -275,7 +339,7 @@ func routedBatches(draw func(rows, cols int) mat, dt device.DType, sequences, se
 			shape := device.Shape{Rows: slots, Seq: slots, In: width, Out: width, DT: dt}
 			block := device.Shape{Rows: device.BlockRows, Seq: device.BlockRows, In: width, Out: width, DT: dt}
 			in, out, dShares := r.out(dt, slots, width), r.out(dt, slots, width), r.out(device.F32, 1, slots)
-			r.d.Route(r.s, rt, lt.RowRange(lo, hi), true)
+			r.d.Route(r.s, rt, lt.RowRange(lo, hi), device.Router{Normed: true})
 			r.d.Embed(r.s, in, xt.RowRange(lo, hi), rt.Rows)
 			r.d.ScaleRows(r.s, in, in, rt.Shares)
 			r.d.LinearEach(r.s, out, in, w, rt.Starts, r.workspace(device.OpLinear, shape))
@@ -287,7 +351,7 @@ func routedBatches(draw func(rows, cols int) mat, dt device.DType, sequences, se
 			r.d.LinearDXEach(r.s, back, out, w, rt.Starts, r.workspace(device.OpLinearDX, shape))
 			r.d.Embed(r.s, in, xt.RowRange(lo, hi), rt.Rows)
 			r.d.ScaleRowsGrad(r.s, back, dShares, back, in, rt.Shares)
-			r.d.RouteGrad(r.s, dLogits.RowRange(lo, hi), dShares, lt.RowRange(lo, hi), rt, true)
+			r.d.RouteGrad(r.s, dLogits.RowRange(lo, hi), dShares, lt.RowRange(lo, hi), rt, device.Router{Normed: true})
 			r.d.SumSlots(r.s, dx.RowRange(lo, hi), back, rt.Slots, device.Tensor{})
 		}}
 	}
@@ -295,14 +359,16 @@ func routedBatches(draw func(rows, cols int) mat, dt device.DType, sequences, se
 
 func expertMisuse(r *rig) []misuse {
 	const f = device.F32
-	_, to := routing(newMat(4, 3), 2, false)
+	_, to := routing(newMat(4, 3), 2, router{})
 	p, rt, x := r.in(f, newMat(4, 3)), to.on(r), r.in(f, newMat(8, 8))
 	w := []device.Weight{r.weight(f, newMat(8, 8), bothForms), r.weight(f, newMat(8, 8), bothForms), r.weight(f, newMat(8, 7), bothForms)}
 	few := rt
 	few.Slots = r.ints(make([]int32, 7))
 	return []misuse{
-		{"Route to 1.75 experts", func() { r.d.Route(r.s, few, p, false) }},
-		{"Route of BF16", func() { r.d.Route(r.s, rt, r.in(device.BF16, newMat(4, 3)), false) }},
+		{"Route to 1.75 experts", func() { r.d.Route(r.s, few, p, device.Router{}) }},
+		{"Route to 2 experts of a group of 1", func() { r.d.Route(r.s, rt, p, device.Router{Groups: 3, RowGroups: 1}) }},
+		{"Route with a bias too many", func() { r.d.Route(r.s, rt, p, device.Router{Bias: r.in(f, newMat(1, 4))}) }},
+		{"Route of BF16", func() { r.d.Route(r.s, rt, r.in(device.BF16, newMat(4, 3)), device.Router{}) }},
 		{"LinearEach with weights of two shapes", func() { r.d.LinearEach(r.s, r.out(f, 8, 8), x, w, rt.Starts, device.Buf{}) }},
 		{"LinearDXEach without weights", func() { r.d.LinearDXEach(r.s, r.out(f, 8, 8), x, nil, rt.Starts, device.Buf{}) }},
 		{"LinearDWEach into one expert", func() { r.d.LinearDWEach(r.s, r.in(f, newMat(8, 8)), x, x, rt, 4, device.Buf{}) }},

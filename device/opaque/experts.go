@@ -15,19 +15,19 @@ func (c *call) weights(w []device.Weight) []device.Weight {
 }
 
 // Route is the operation of package device.
-func (d *Device) Route(s device.Stream, r device.Routing, p device.Tensor, normed bool) {
-	device.CheckRoute(r, p)
+func (d *Device) Route(s device.Stream, r device.Routing, p device.Tensor, how device.Router) {
+	device.CheckRoute(r, p, how)
 	c := d.begin(s)
-	r, p = c.routing(r), c.tensor(p)
-	c.run(func() { d.inner.Route(c.s.inner, r, p, normed) })
+	r, p, how.Bias = c.routing(r), c.tensor(p), c.tensor(how.Bias)
+	c.run(func() { d.inner.Route(c.s.inner, r, p, how) })
 }
 
 // RouteGrad is the operation of package device.
-func (d *Device) RouteGrad(s device.Stream, dLogits, dShares, p device.Tensor, r device.Routing, normed bool) {
+func (d *Device) RouteGrad(s device.Stream, dLogits, dShares, p device.Tensor, r device.Routing, how device.Router) {
 	device.CheckRouteGrad(dLogits, dShares, p, r)
 	c := d.begin(s)
-	dLogits, dShares, p, r = c.tensor(dLogits), c.tensor(dShares), c.tensor(p), c.routing(r)
-	c.run(func() { d.inner.RouteGrad(c.s.inner, dLogits, dShares, p, r, normed) })
+	dLogits, dShares, p, r, how.Bias = c.tensor(dLogits), c.tensor(dShares), c.tensor(p), c.routing(r), c.tensor(how.Bias)
+	c.run(func() { d.inner.RouteGrad(c.s.inner, dLogits, dShares, p, r, how) })
 }
 
 // LinearEach is the operation of package device.

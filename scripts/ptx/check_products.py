@@ -1,7 +1,7 @@
 """product.cu, wide.cu and experts.cu."""
 
 import numpy as np
-from rig import BOTH, NO_MATRIX, NULL, check, i32, pieces
+from rig import BOTH, NO_MATRIX, NULL, check, f32, i32, pieces
 
 EXPERTS_MAX = 128
 ALONG, ACROSS = 32 * (128 + 8) * 2, 128 * (32 + 8) * 2  # bytes of a wide operand in one of four stages
@@ -63,26 +63,33 @@ def wide_tiles(g):
     linear_dw(g, "wide", 80, 2, 136, 144)
 
 
-@check(("f32", 0), ("bf16", 1))
-def route(g, kind, normed, rows=45, experts=6, k=2):
+@check(("f32", 0, 0, 0), ("bf16", 1, 0, 0), ("f32", 1, 1, 3), ("bf16", 0, 1, 0), ("f32", 0, 0, 2))
+def route(g, kind, normed, sigmoid, groups, rows=45, experts=6, k=2):
+    """With groups there is a bias and a factor too, and with sigmoids a group counts as its two best."""
     p, d_shares, d_logits = g.normal("f32", rows, experts, writable=True), g.normal("f32", rows * k), g.out(kind, rows, experts)
     of, starts, slots, shares = g.out("i32", rows * k), g.out("i32", experts + 1), g.out("i32", rows * k), g.out("f32", rows * k)
-    softmax = np.exp(p.v) / np.exp(p.v).sum(1, keepdims=True)
-    chosen = np.argsort(-softmax, 1)[:, :k]
+    bias, factor = g.normal("f32", experts), 2.5 if groups else 1
+    scores = merit = 1 / (1 + np.exp(-p.v)) if sigmoid else np.exp(p.v) / np.exp(p.v).sum(1, keepdims=True)
+    if groups:
+        merit = (scores + bias.v).reshape(rows, groups, -1)
+        worst = np.sort(merit, 2)[:, :, -1 - sigmoid :].sum(2).argmin(1)
+        merit[np.arange(rows), worst] = -np.inf
+    chosen = np.argsort(-merit.reshape(rows, experts), 1)[:, :k]
     order = np.argsort(chosen.ravel(), kind="stable")
-    slot, share = np.argsort(order).reshape(rows, k), np.take_along_axis(softmax, chosen, 1)
-    share = share / share.sum(1, keepdims=True) if normed else share
+    slot, own = np.argsort(order).reshape(rows, k), np.take_along_axis(scores, chosen, 1)
+    share = factor * (own / own.sum(1, keepdims=True) if normed else own)
     for name, blocks, threads in (("route_choose", 1, 64), ("route_count", experts + 1, 32), ("route_place", experts, 32), ("route_share", 1, 64),
                                   (f"route_grad_{kind}", 1, 64)):  # fmt: skip
-        g.launch(name, blocks, threads, p, of.p, starts.p, slots.p, shares.p, d_shares.p, d_logits, g.fault().p, rows, experts, k, i32(normed), i32(0))
-    g.expect("p", p, softmax)
+        g.launch(name, blocks, threads, p, of.p, starts.p, slots.p, shares.p, d_shares.p, d_logits, g.fault().p, rows, experts, k,
+                 bias.p if groups else 0, f32(factor), i32(normed), i32(sigmoid), i32(groups), i32(groups - 1), i32(sigmoid))  # fmt: skip
+    g.expect("p", p, scores)
     g.exact("starts", starts, np.searchsorted(chosen.ravel()[order], np.arange(experts + 1)))
     g.exact("slots", slots, slot.ravel())
     g.exact("rows of slots", of, order // k)
     g.expect("shares", shares, share.ravel()[order])
-    mean = (share * d_shares.v[slot]).sum(1, keepdims=True)
-    want = -softmax * mean * (1 - normed)
-    np.put_along_axis(want, chosen, share * (d_shares.v[slot] - mean), 1)
+    mean = (share * d_shares.v[slot]).sum(1, keepdims=True) * (normed or not sigmoid)
+    want = -scores * mean * (1 - normed)
+    np.put_along_axis(want, chosen, share * (d_shares.v[slot] - mean / factor) * (1 - own * sigmoid), 1)
     g.expect("gradient", d_logits, want)
 
 

@@ -3,32 +3,68 @@
 // Routing of rows to the experts of a mixture; see device.Routing. k of the experts compute each row.
 template <class T> struct Route {
   uint64_t size;
-  Mat<float> p; // [rows, experts]: logits, then their softmax
+  Mat<float> p; // [rows, experts]: logits, then their scores
   int *of, *starts, *slots;
   float *shares;
   const float *dShares;
   Mat<T> dLogits;
   uint64_t *fault;
   int64_t rows, experts, k;
-  int normed, unused;
+  const float *bias; // may be null; this and the rest are a device.Router
+  float factor;
+  int normed, sigmoid, groups, rowGroups, pairs;
 };
 
-// A thread has a row: softmax, and the choice of the k largest, of equal ones the first. slots keeps the choices.
+// The number by which expert e is chosen.
+DEVICE float merit(const Route<float> &a, const float *p, int e) { return a.bias ? p[e] + a.bias[e] : p[e]; }
+
+// A bit for each group among whose experts a row chooses. An array of the groups' merits would need a stack.
+DEVICE uint64_t open_groups(const Route<float> &a, const float *p, int size) {
+  if (a.groups <= 1) return 1;
+  uint64_t open = 0;
+  for (int i = 0; i < a.rowGroups; i++) {
+    int best = -1;
+    float most = 0;
+    for (int g = 0; g < a.groups; g++) {
+      if (open >> g & 1) continue;
+      float first = -INFINITY, second = -INFINITY;
+      for (int e = g * size; e < (g + 1) * size; e++) {
+        float v = merit(a, p, e);
+        second = v > first ? first : v > second ? v : second;
+        first = v > first ? v : first;
+      }
+      if (a.pairs) first += second;
+      if (best < 0 || first > most) best = g, most = first;
+    }
+    open |= (uint64_t)1 << best;
+  }
+  return open;
+}
+
+// A thread has a row: the scores, and the choice of the k best, of equal ones the first. slots keeps the choices.
 KERNEL(route_choose, Route<float>) {
   int64_t r = (int64_t)blockIdx.x * blockDim.x + threadIdx.x;
   if (r >= a.rows) return;
   float *p = a.p.row(r), top = p[0], sum = 0;
-  int *best = a.slots + r * a.k, n = 0;
-  for (int e = 0; e < a.experts; e++) top = p[e] > top || p[e] != p[e] ? p[e] : top;
-  for (int e = 0; e < a.experts; e++) sum += p[e] = exponential(p[e] - top);
-  for (int e = 0; e < a.experts; e++) {
-    p[e] /= sum;
-    int at = n;
-    while (at > 0 && p[e] > p[best[at - 1]]) at--;
-    if (at == a.k) continue;
-    if (n < a.k) n++;
-    for (int i = n - 1; i > at; i--) best[i] = best[i - 1];
-    best[at] = e;
+  if (a.sigmoid) {
+    for (int e = 0; e < a.experts; e++) p[e] = 1 / (1 + exponential(-p[e]));
+  } else {
+    for (int e = 0; e < a.experts; e++) top = p[e] > top || p[e] != p[e] ? p[e] : top;
+    for (int e = 0; e < a.experts; e++) sum += p[e] = exponential(p[e] - top);
+    for (int e = 0; e < a.experts; e++) p[e] /= sum;
+  }
+  int *best = a.slots + r * a.k, n = 0, size = a.groups > 1 ? (int)a.experts / a.groups : (int)a.experts;
+  uint64_t open = open_groups(a, p, size);
+  for (int lo = 0; open; lo += size, open >>= 1) {
+    for (int e = lo; e < lo + size && open & 1; e++) {
+      int at = n;
+      float v = merit(a, p, e);
+      while (at > 0 && v > merit(a, p, best[at - 1])) at--;
+      if (at == a.k) continue;
+      if (n < a.k) n++;
+      for (int i = n - 1; i > at; i--) best[i] = best[i - 1];
+      best[at] = e;
+    }
   }
 }
 
@@ -78,12 +114,13 @@ KERNEL(route_share, Route<float>) {
   if (a.normed) {
     sum = 0;
     for (int i = 0; i < a.k; i++) sum += a.p.row(r)[expert_of(a.starts, a.experts, slots[i])];
+    if (sum < 1e-20f) sum = 1e-20f;
   }
-  for (int i = 0; i < a.k; i++) a.shares[slots[i]] = a.p.row(r)[expert_of(a.starts, a.experts, slots[i])] / sum;
+  for (int i = 0; i < a.k; i++) a.shares[slots[i]] = a.p.row(r)[expert_of(a.starts, a.experts, slots[i])] / sum * a.factor;
 }
 
-// The gradient of a chosen expert's logit is share·(dShare − mean), where mean is the average of dShare weighted by
-// the shares; that of another one is −p·mean or, if normed, 0.
+// With mean the sum of share·dShare, the gradient of a chosen expert's logit is share·(dShare − mean/factor), and that of
+// another one −p·mean or, if normed, 0. Sigmoids add the factor 1 − p, and have no mean unless they are normed.
 template <class T> DEVICE void route_grad(const Route<T> &a) {
   int64_t r = (int64_t)blockIdx.x * blockDim.x + threadIdx.x;
   if (r >= a.rows) return;
@@ -93,10 +130,13 @@ template <class T> DEVICE void route_grad(const Route<T> &a) {
     if (slots[i] < 0 || slots[i] >= a.rows * a.k) return report(a.fault, BadSlot, r, slots[i]);
     mean += a.shares[slots[i]] * a.dShares[slots[i]];
   }
+  if (a.sigmoid && !a.normed) mean = 0;
   for (int e = 0; e < a.experts; e++) put(a.dLogits.row(r) + e, -((a.normed ? 0 : a.p.row(r)[e]) * mean));
   for (int i = 0; i < a.k; i++) {
     int e = expert_of(a.starts, a.experts, slots[i]);
-    if (e < a.experts) put(a.dLogits.row(r) + e, a.shares[slots[i]] * (a.dShares[slots[i]] - mean));
+    if (e >= a.experts) continue;
+    float grad = a.shares[slots[i]] * (a.dShares[slots[i]] - mean / a.factor);
+    put(a.dLogits.row(r) + e, a.sigmoid ? grad * (1 - a.p.row(r)[e]) : grad);
   }
 }
 BOTH(route_grad, Route)
