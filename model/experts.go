@@ -7,22 +7,33 @@ import (
 
 // In a layer with experts: E experts, K of a token, S = N·K slots (see [device.Routing]), F the width of an expert.
 
-// expertWeights are a layer's router and experts, instead of its MLP.
+// expertWeights are a layer's router and experts. Its MLP, if it has one, is their shared expert.
 type expertWeights struct {
 	router      device.Weight   // [E, C]
 	inner, down []device.Weight // [2F, C] and [C, F] each
+	gate        device.Weight   // [1, C] of the shared expert; nil: none
+	// terms are those of the correction bias in the flat weights, [terms, E]; none without one. The first row of correction,
+	// which is F32, is their sum.
+	terms, correction device.Tensor
 }
 
 // expertGrads are the views of the gradients of expertWeights.
 type expertGrads struct {
 	router, inner, down device.Tensor // [E, C], [E·2F, C], [E·C, F]
+	gate                device.Tensor // [1, C] or none
 }
 
 // expertActs are the activations that a layer with experts keeps for its backward.
 type expertActs struct {
-	p       device.Tensor // [N, E] F32 probabilities
+	choice
+	inner device.Tensor // [S, 2F] before the activation
+	gate  choice        // of the shared expert's gate, if it has one
+}
+
+// choice is what a router has made of its logits.
+type choice struct {
+	p       device.Tensor // [N, E] F32 scores
 	routing device.Routing
-	inner   device.Tensor // [S, 2F] before the activation
 }
 
 // expertScratch is memory that a layer with experts uses while it is computed.
@@ -31,12 +42,16 @@ type expertScratch struct {
 	f, df   device.Tensor // [S, F]
 	dLogits device.Tensor // [N, E]
 	dShares device.Tensor // [1, S] F32
+	dc      device.Tensor // [S, C] where shares multiply the experts' inputs; else none
+
+	ungated, dGate device.Tensor // of a shared expert with a gate: its activation [N, width] and the gradient at the logit [N, 1]
 }
 
 func (m *Model) expertMatrices(l layout, flat []device.Tensor, bucket int) expertGrads {
 	c := m.cfg
 	view := func(r config.Role, rows int) device.Tensor { return l.view(flat, part{bucket, r, false}, rows) }
-	return expertGrads{view(config.Router, c.Experts), view(config.ExpertInner, 2*c.Experts*c.ExpertMLP), view(config.ExpertDown, c.Experts*c.Hidden)}
+	return expertGrads{view(config.Router, c.Experts), view(config.ExpertInner, c.Experts*c.ExpertCols()), view(config.ExpertDown, c.Experts*c.Hidden),
+		view(config.SharedGate, 1)}
 }
 
 // newExperts makes the weights of a layer with experts; nil for a layer without.
@@ -63,25 +78,59 @@ func (m *Model) newExperts(bucket int) (*expertWeights, error) {
 			*x.to = append(*x.to, one)
 		}
 	}
-	return w, nil
+	if !all.gate.IsZero() {
+		if w.gate, err = m.newLayerWeight(bucket, all.gate, 0); err != nil {
+			return nil, err
+		}
+	}
+	if terms := m.layout.vector(m.weights.flat, part{bucket, config.CorrectionBias, false}, 0); !terms.IsZero() {
+		w.terms = device.Make(terms.Buf, terms.DT, config.CorrectionTerms, m.cfg.Experts)
+		w.correction, err = m.mem.tensor(device.KindWeights, device.F32, config.CorrectionTerms, m.cfg.Experts)
+	}
+	return w, err
+}
+
+// router says how a layer chooses its experts.
+func (m *Model) router(w *expertWeights) device.Router {
+	c := &m.cfg
+	how := device.Router{Sigmoid: c.Sigmoid, Normed: c.ExpertsNormed, Factor: float32(c.RoutedScale), Groups: c.ExpertGroups, RowGroups: c.TokenGroups, Pairs: c.Sigmoid}
+	if !w.correction.IsZero() {
+		how.Bias = w.correction.RowRange(0, 1)
+	}
+	return how
 }
 
 func (m *Model) repackExperts(s device.Stream, w *expertWeights) {
 	if w == nil {
 		return
 	}
-	m.packAll(s, w.router)
+	m.packAll(s, w.router, w.gate)
 	m.packAll(s, w.inner...)
 	m.packAll(s, w.down...)
+	if w.terms.IsZero() {
+		return
+	}
+	m.dev.Cast(s, w.correction, w.terms)
+	for i, sum := 1, w.correction.RowRange(0, 1); i < w.terms.Rows; i++ {
+		m.dev.Add(s, sum, sum, w.correction.RowRange(i, i+1))
+	}
 }
 
 // expertSpecs lists the activations that a layer with experts keeps of them.
 func (m *Model) expertSpecs(x *expertActs) []tensorSpec {
-	c, n, dt := m.cfg, m.rows(), m.opt.DType
-	slots, r := n*c.TokenExperts, &x.routing
-	return []tensorSpec{{&x.p, device.F32, n, c.Experts}, {&x.inner, dt, slots, 2 * c.ExpertMLP},
-		{&r.Rows, device.I32, 1, slots}, {&r.Starts, device.I32, 1, c.Experts + 1},
-		{&r.Slots, device.I32, 1, slots}, {&r.Shares, device.F32, 1, slots}}
+	c, n := m.cfg, m.rows()
+	list := append(x.specs(n, c.Experts, c.TokenExperts), tensorSpec{&x.inner, m.opt.DType, n * c.TokenExperts, c.ExpertCols()})
+	if c.HasSharedGate() {
+		list = append(list, x.gate.specs(n, 1, 1)...)
+	}
+	return list
+}
+
+// specs lists the tensors for n rows that go to k of so many experts.
+func (x *choice) specs(n, experts, k int) []tensorSpec {
+	r := &x.routing
+	return []tensorSpec{{&x.p, device.F32, n, experts}, {&r.Rows, device.I32, 1, n * k}, {&r.Starts, device.I32, 1, experts + 1},
+		{&r.Slots, device.I32, 1, n * k}, {&r.Shares, device.F32, 1, n * k}}
 }
 
 // expertScratchSpecs lists the scratch tensors of experts.
@@ -91,6 +140,12 @@ func (m *Model) expertScratchSpecs(e *expertScratch) []tensorSpec {
 	list := []tensorSpec{{&e.c, dt, slots, c.Hidden}, {&e.f, dt, slots, c.ExpertMLP}}
 	if !m.opt.ForwardOnly {
 		list = append(list, tensorSpec{&e.df, dt, slots, c.ExpertMLP}, tensorSpec{&e.dLogits, dt, n, c.Experts}, tensorSpec{&e.dShares, device.F32, 1, slots})
+		if c.SharesOnInput {
+			list = append(list, tensorSpec{&e.dc, dt, slots, c.Hidden})
+		}
+		if c.HasSharedGate() {
+			list = append(list, tensorSpec{&e.ungated, dt, n, c.SharedMLP}, tensorSpec{&e.dGate, dt, n, 1})
+		}
 	}
 	return list
 }
@@ -102,7 +157,11 @@ func (m *Model) expertsNeed() (need int64) {
 		return 0
 	}
 	slots := m.rows() * c.TokenExperts
-	for _, p := range [...]product{{config.Router, c.Experts, c.Hidden}, {config.ExpertInner, 2 * c.ExpertMLP, c.Hidden}, {config.ExpertDown, c.Hidden, c.ExpertMLP}} {
+	products := []product{{config.Router, c.Experts, c.Hidden}, {config.ExpertInner, c.ExpertCols(), c.Hidden}, {config.ExpertDown, c.Hidden, c.ExpertMLP}}
+	if c.HasSharedGate() {
+		products = append(products, product{config.SharedGate, 1, c.Hidden})
+	}
+	for _, p := range products {
 		sh := device.Shape{Rows: slots, Seq: slots, In: p.in, Out: p.out, DT: m.opt.DType}
 		need = max(need, m.dev.Need(device.OpLinear, sh))
 		if !m.opt.ForwardOnly {
@@ -118,87 +177,149 @@ func (m *Model) expertsNeed() (need int64) {
 
 // rows views the activations of the first n tokens.
 func (a expertActs) rows(n int) expertActs {
-	if a.p.IsZero() {
-		return a
-	}
-	slots := a.inner.Rows / a.p.Rows * n
-	a.p, a.inner = a.p.RowRange(0, n), a.inner.RowRange(0, slots)
-	for _, t := range []*device.Tensor{&a.routing.Rows, &a.routing.Slots, &a.routing.Shares} {
-		*t = t.ColRange(0, slots)
+	if !a.p.IsZero() {
+		a.choice, a.gate = a.choice.rows(n), a.gate.rows(n)
+		a.inner = a.inner.RowRange(0, a.routing.Slots.Cols)
 	}
 	return a
 }
 
-// of views the part of the scratch that matches the activations a.
-func (x expertScratch) of(a expertActs) expertScratch {
-	n := a.inner.Rows
-	x.c, x.f = x.c.RowRange(0, n), x.f.RowRange(0, n)
-	if !x.df.IsZero() {
-		x.df, x.dLogits, x.dShares = x.df.RowRange(0, n), x.dLogits.RowRange(0, a.p.Rows), x.dShares.ColRange(0, n)
+func (x choice) rows(n int) choice {
+	if x.p.IsZero() {
+		return x
+	}
+	slots := x.routing.Slots.Cols / x.p.Rows * n
+	x.p = x.p.RowRange(0, n)
+	for _, t := range []*device.Tensor{&x.routing.Rows, &x.routing.Slots, &x.routing.Shares} {
+		*t = t.ColRange(0, slots)
 	}
 	return x
 }
 
-// expertsInner sends each token to its experts and computes their first products.
-func (m *Model) expertsInner(s device.Stream, x scratch, w *expertWeights, a expertActs, in device.Tensor) {
-	e := x.experts.of(a)
-	m.dev.Linear(s, a.p, in, w.router, device.Epilogue{}, m.ws)
-	m.dev.Route(s, a.routing, a.p, device.Router{Normed: m.cfg.ExpertsNormed})
-	m.dev.Embed(s, e.c, in, a.routing.Rows)
-	m.dev.LinearEach(s, a.inner, e.c, w.inner, a.routing.Starts, m.ws)
+// of views the part of the scratch that matches the activations a.
+func (x expertScratch) of(a expertActs) expertScratch {
+	firstRows(a.inner.Rows, &x.c, &x.f, &x.df, &x.dc)
+	firstRows(a.p.Rows, &x.dLogits, &x.ungated, &x.dGate)
+	if !x.dShares.IsZero() {
+		x.dShares = x.dShares.ColRange(0, a.inner.Rows)
+	}
+	return x
 }
 
-// expertsOut computes out = mid, if there is one, + the sum of the results of each token's experts, weighted by their shares.
-func (m *Model) expertsOut(s device.Stream, x scratch, w *expertWeights, a expertActs, out, mid device.Tensor) {
+// firstRows cuts those tensors that there are to their first n rows.
+func firstRows(n int, list ...*device.Tensor) {
+	for _, t := range list {
+		if !t.IsZero() {
+			*t = t.RowRange(0, n)
+		}
+	}
+}
+
+// expertsInner sends each token to its experts and computes their first products.
+func (m *Model) expertsInner(s device.Stream, x scratch, layer *layerWeights, kept layerActs, in device.Tensor) {
+	w, a := layer.experts, kept.experts
+	e := x.experts.of(a)
+	m.dev.Linear(s, a.p, in, w.router, device.Epilogue{}, m.ws)
+	m.dev.Route(s, a.routing, a.p, m.router(w))
+	m.expertsInput(s, e.c, in, a.routing)
+	m.dev.LinearEach(s, a.inner, e.c, w.inner, a.routing.Starts, m.ws)
+	if layer.inner != nil {
+		m.sharedInner(s, layer, kept, in)
+	}
+}
+
+// expertsInput writes the input of each slot to y.
+func (m *Model) expertsInput(s device.Stream, y, in device.Tensor, r device.Routing) {
+	m.dev.Embed(s, y, in, r.Rows)
+	if m.cfg.SharesOnInput {
+		m.dev.ScaleRows(s, y, y, r.Shares)
+	}
+}
+
+// expertsOut computes out = add, if there is one, + the sum of the results of each token's experts, weighted by their shares.
+func (m *Model) expertsOut(s device.Stream, x scratch, w *expertWeights, a expertActs, out, add device.Tensor) {
 	e := x.experts.of(a)
 	m.activate(s, e.f, a.inner)
-	m.dev.ScaleRows(s, e.f, e.f, a.routing.Shares)
+	if !m.cfg.SharesOnInput {
+		m.dev.ScaleRows(s, e.f, e.f, a.routing.Shares)
+	}
 	m.dev.LinearEach(s, e.c, e.f, w.down, a.routing.Starts, m.ws)
-	m.dev.SumSlots(s, out, e.c, a.routing.Slots, mid)
+	m.dev.SumSlots(s, out, e.c, a.routing.Slots, add)
 }
 
 // joinExperts adds the result of the experts to the residual stream.
-func (m *Model) joinExperts(s device.Stream, x scratch, w *expertWeights, a layerActs, out device.Tensor) {
-	if !m.dropsResults() {
-		m.expertsOut(s, x, w, a.experts, out, a.mid)
+func (m *Model) joinExperts(s device.Stream, x scratch, w *layerWeights, a layerActs, out device.Tensor) {
+	scale := m.cfg.ResidualScale()
+	if !m.dropsResults() && scale == 1 && w.inner == nil {
+		m.expertsOut(s, x, w.experts, a.experts, out, a.mid)
 		return
 	}
-	m.expertsOut(s, x, w, a.experts, x.c1, device.Tensor{})
-	m.dropResult(s, out, x.c1, a.mid, a.mlp.place, 1)
+	var shared device.Tensor
+	if w.inner != nil {
+		shared = x.c1
+		m.sharedOut(s, x, w, a, shared)
+	}
+	m.expertsOut(s, x, w.experts, a.experts, x.c1, shared)
+	if m.dropsResults() {
+		m.dropResult(s, out, x.c1, a.mid, a.mlp.place, scale)
+	} else {
+		m.dev.Scale(s, out, x.c1, float32(scale), a.mid)
+	}
 }
 
 // expertsBackward turns x.dh from the gradient at the layer's output into the gradient at the layer's middle.
 func (m *Model) expertsBackward(s device.Stream, x scratch, w *layerWeights, kept layerActs, g *layerGrads) {
-	d, a, r, seq := m.dev, kept.experts, kept.experts.routing, m.opt.SeqLen
+	d, a := m.dev, kept.experts
 	e := x.experts.of(a)
-
-	m.activate(s, e.f, a.inner)
-	dy := x.dh
-	if m.dropsResults() {
-		dy = x.c2
-		m.dropResult(s, dy, x.dh, device.Tensor{}, kept.mlp.place, 1)
+	dy := m.joinBackward(s, x, normParts{}, normParts{}, kept.mlp)
+	if w.inner != nil {
+		m.sharedDownBackward(s, x, w, kept, g, dy)
 	}
-	d.Embed(s, e.c, dy, r.Rows)
-	d.LinearDXEach(s, e.df, e.c, w.experts.down, r.Starts, m.ws)
-	d.ScaleRowsGrad(s, e.df, e.dShares, e.df, e.f, r.Shares)
-	d.ScaleRows(s, e.f, e.f, r.Shares)
-	if !g.experts.down.IsZero() { // without gradients, the experts are not trained
-		d.LinearDWEach(s, g.experts.down, e.c, e.f, r, seq, m.ws)
-	}
+	m.expertsDownBackward(s, e, w.experts, a, g.experts, dy)
 
-	m.activateGrad(s, a.inner, e.df, a.inner)
 	in := m.norm(s, x.c1, kept.stats2, kept.mid, w.mlp)
-	d.Embed(s, e.c, in, r.Rows)
-	if !g.experts.inner.IsZero() {
-		d.LinearDWEach(s, g.experts.inner, a.inner, e.c, r, seq, m.ws)
+	var shared device.Tensor
+	if w.inner != nil {
+		shared = x.c2
+		m.sharedInnerBackward(s, x, w, kept, g, shared, in)
 	}
-	d.LinearDXEach(s, e.c, a.inner, w.experts.inner, r.Starts, m.ws)
-
-	d.RouteGrad(s, e.dLogits, e.dShares, a.p, r, device.Router{Normed: m.cfg.ExpertsNormed})
+	dSlots := m.expertsInnerBackward(s, e, w.experts, a, g.experts, in)
+	d.RouteGrad(s, e.dLogits, e.dShares, a.p, a.routing, m.router(w.experts))
 	if !g.experts.router.IsZero() {
-		d.LinearDW(s, g.experts.router, device.Tensor{}, e.dLogits, in, seq, m.ws)
+		d.LinearDW(s, g.experts.router, device.Tensor{}, e.dLogits, in, m.opt.SeqLen, m.ws)
 	}
-	d.SumSlots(s, x.c1, e.c, r.Slots, device.Tensor{})
+	d.SumSlots(s, x.c1, dSlots, a.routing.Slots, shared)
 	d.LinearDX(s, x.c1, e.dLogits, w.experts.router, device.Epilogue{Add: x.c1}, m.ws)
 	m.normGrad(s, x.dh, g.mlp, x.c1, kept.mid, kept.stats2, w.mlp, x.dh)
+}
+
+// expertsDownBackward turns a.inner into the gradient at the experts' first products, given that at the sum of their results.
+func (m *Model) expertsDownBackward(s device.Stream, e expertScratch, w *expertWeights, a expertActs, g expertGrads, dy device.Tensor) {
+	d, r := m.dev, a.routing
+	m.activate(s, e.f, a.inner)
+	d.Embed(s, e.c, dy, r.Rows)
+	d.LinearDXEach(s, e.df, e.c, w.down, r.Starts, m.ws)
+	if !m.cfg.SharesOnInput {
+		d.ScaleRowsGrad(s, e.df, e.dShares, e.df, e.f, r.Shares)
+		d.ScaleRows(s, e.f, e.f, r.Shares)
+	}
+	if !g.down.IsZero() { // without gradients, the experts are not trained
+		d.LinearDWEach(s, g.down, e.c, e.f, r, m.opt.SeqLen, m.ws)
+	}
+	m.activateGrad(s, a.inner, e.df, a.inner)
+}
+
+// expertsInnerBackward returns the gradient at the token's input for each slot, [S, C]. After it, e.dShares is complete.
+func (m *Model) expertsInnerBackward(s device.Stream, e expertScratch, w *expertWeights, a expertActs, g expertGrads, in device.Tensor) device.Tensor {
+	d, r := m.dev, a.routing
+	if !g.inner.IsZero() {
+		m.expertsInput(s, e.c, in, r)
+		d.LinearDWEach(s, g.inner, a.inner, e.c, r, m.opt.SeqLen, m.ws)
+	}
+	d.LinearDXEach(s, e.c, a.inner, w.inner, r.Starts, m.ws)
+	if m.cfg.SharesOnInput {
+		d.Embed(s, e.dc, in, r.Rows)
+		d.ScaleRowsGrad(s, e.c, e.dShares, e.c, e.dc, r.Shares)
+	}
+	return e.c
 }

@@ -36,7 +36,7 @@ func (m *Model) layerForwardWith(s device.Stream, b batchView, i int, a layerAct
 	m.mlpInner(s, b, i, a, r.in)
 	if w.experts != nil {
 		if !r.out.IsZero() {
-			m.joinExperts(s, x, w.experts, a, r.out)
+			m.joinExperts(s, x, w, a, r.out)
 		}
 		return
 	}
@@ -53,7 +53,7 @@ func (m *Model) mlpInner(s device.Stream, b batchView, i int, a layerActs, in de
 	w, x := &m.weights.layers[i], m.scratchOf(i, b.n)
 	read := m.mlpInput(s, x, w, a, in)
 	if w.experts != nil {
-		m.expertsInner(s, x, w.experts, a.experts, read)
+		m.expertsInner(s, x, w, a, read)
 		return
 	}
 	m.linear(s, a.inner, read, w.inner, w.innerBias, &w.lora[productInner])

@@ -286,6 +286,11 @@ var mutants = []struct {
 	{"qwen3-moe", "an expert more", map[string]any{"num_experts_per_tok": 3}},
 	{"qwen3-moe-window", "an expert less", map[string]any{"num_experts_per_tok": 2}},
 	{"qwen3-moe-window", "shares add up to 1", map[string]any{"norm_topk_prob": true}},
+	{"qwen2-moe", "shares add up to 1", map[string]any{"norm_topk_prob": true}},
+	{"glm4-moe", "no groups", map[string]any{"n_group": 1, "topk_group": 1}},
+	{"glm4-moe", "no factor on shares", map[string]any{"routed_scaling_factor": 1.0}},
+	{"glm4-moe", "no shared expert", map[string]any{"n_shared_experts": 0}},
+	{"granite-moe", "no factor on the residual stream", map[string]any{"residual_multiplier": 1.0}},
 	{"smollm3", "every layer rotates", map[string]any{"no_rope_layers": []int{1, 1, 1}}},
 	{"ministral", "another layer without a window", map[string]any{"layer_types": []string{"sliding_attention", "full_attention", "sliding_attention"}}},
 	{"gemma2", "no cap on scores", map[string]any{"attn_logit_softcapping": nil}},
@@ -442,7 +447,7 @@ func genericDevice(t testing.TB) device.Device {
 
 func TestCheckpointingModesGiveTheSameBits(t *testing.T) {
 	eachPath(t, func(t *testing.T, dev device.Device) {
-		for _, golden := range []string{"llama-tied-gqa", "gpt2-tanh", "qwen3-moe"} {
+		for _, golden := range []string{"llama-tied-gqa", "gpt2-tanh", "qwen3-moe", "qwen2-moe"} {
 			for _, dt := range []device.DType{device.F32, device.BF16} {
 				g := modeltest.Load(t, golden)
 				w := modeltest.Weights{Model: g.Config}

@@ -71,7 +71,7 @@ func CheckQuantized(c config.Config, a adapter.Config) error {
 }
 
 // coarse tells whether a layer's tensor is kept in four bits an element.
-func coarse(t config.Tensor) bool { return !t.Vector && t.Role != config.Router }
+func coarse(t config.Tensor) bool { return !t.Vector && !t.Role.Routes() }
 
 func (m *Model) newQuantizedTensor(bucket int, x *quantizedTensor) (err error) {
 	n := int(x.Elements())

@@ -33,6 +33,7 @@ var published = [][2]string{
 	{"qwen2_5_vl", "Qwen2.5-VL"},
 	{"phi3", "Phi-3 and Phi-3.5 (mini, medium), Phi-4 and Phi-4-mini"},
 	{"qwen3_moe", "Qwen3-30B-A3B, Qwen3-235B-A22B, Qwen3-Coder-30B-A3B"},
+	{"glm4_moe", "GLM-4.5, GLM-4.5-Air, GLM-4.6, GLM-4.7"},
 	{"granitemoehybrid", "Granite 4 350M, 1B and Micro; not the -H models"},
 	{"granite", "Granite 3"},
 	{"smollm3", "SmolLM3"},
@@ -49,6 +50,10 @@ var published = [][2]string{
 	{"seed_oss", "Seed-OSS 36B"},
 	{"cohere2", "Command R7B, Command A"},
 	{"ministral", "Ministral 8B where windows alternate"},
+	{"qwen2_moe", "Qwen1.5-MoE-A2.7B, Qwen2-57B-A14B"},
+	{"ernie4_5_moe", "ERNIE 4.5 21B-A3B and 300B-A47B"},
+	{"hunyuan_v1_moe", "Hunyuan-A13B"},
+	{"granitemoe", "Granite 3 1B-A400M and 3B-A800M"},
 	{"olmoe", "OLMoE"},
 	{"gpt_neox", "Pythia, GPT-NeoX-20B, Dolly 2"},
 }

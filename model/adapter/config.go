@@ -120,7 +120,7 @@ func (a Config) Modules(c config.Config) ([]Module, error) {
 // Adaptable tells whether a matrix can have an adapter: all matrices of the layers can, except routers and experts,
 // as in peft.
 func Adaptable(t config.Tensor) bool {
-	return !t.Vector && t.Role >= config.AttentionNorm && t.Role < config.Router
+	return !t.Vector && t.Role >= config.AttentionNorm && t.Role < config.Router && !t.Role.Routes()
 }
 
 // targets tells whether a module has an adapter, and marks the names in the settings that fit it.

@@ -58,7 +58,7 @@ func places(c config.Config, groups []config.Group) []place {
 
 // module is the name of the module to which a tensor belongs.
 func module(tensor string) string {
-	return strings.TrimSuffix(strings.TrimSuffix(tensor, ".weight"), ".bias")
+	return strings.TrimSuffix(strings.TrimSuffix(strings.TrimSuffix(tensor, ".weight"), ".bias"), config.CorrectionSuffix)
 }
 
 // Fit tells for each tensor of a model's groups, by its name, whether the selection has it. An entry that fits none is
@@ -104,9 +104,11 @@ var roles = map[string]test{
 	"norms":     func(p place) bool { return isNorm(p.Role) },
 	"biases":    func(p place) bool { return p.Bias },
 	"attention": func(p place) bool { return p.Role >= config.Query && p.Role <= config.Output },
-	"mlp":       func(p place) bool { return p.Role >= config.Inner && p.Role <= config.Down || p.Role >= config.Router },
-	"router":    func(p place) bool { return p.Role == config.Router },
-	"experts":   func(p place) bool { return p.Role > config.Router },
+	"mlp": func(p place) bool {
+		return p.Role >= config.Inner && p.Role <= config.Down || p.Role > config.Router || p.Role.Routes()
+	},
+	"router":  func(p place) bool { return p.Role.Routes() },
+	"experts": func(p place) bool { return p.Role > config.Router },
 }
 
 // isNorm tells whether a role is that of a norm.

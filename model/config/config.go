@@ -73,6 +73,10 @@ type Config struct {
 	// layer has an MLP.
 	Dense []bool
 
+	// PredictionLayers is the number of layers for multi-token prediction that files may have after the model's own. They are
+	// neither computed nor trained.
+	PredictionLayers int
+
 	// EOS are the tokens that end an answer: the ids of config.json, then those that only generation_config.json
 	// names. They, BOS and Pad lie in [0, Vocab); -1 stands for a BOS or Pad that the model lacks.
 	EOS      []int32

@@ -20,6 +20,7 @@ type family struct {
 	constant map[string]string
 	windows  windows
 	rotation rotation
+	mixture  mixture
 	// ropes: layers with a window have a base of their own, rope_local_base_freq or else rope_theta; all other settings of the rotation
 	// apply only to the other layers.
 	ropes bool
@@ -87,7 +88,7 @@ var gemmaNames = llamaNames.renamed(modules{
 // qwenExperts are the tensor names of Qwen's mixtures of experts.
 var qwenExperts = llamaNames.renamed(modules{
 	Router: "mlp.gate", ExpertInner: "mlp.experts.%d.gate_proj", ExpertUp: "mlp.experts.%d.up_proj", ExpertDown: "mlp.experts.%d.down_proj",
-})
+}).withStacks(fusedExperts)
 
 // olmoNames have norms after attention and MLP, and none before.
 var olmoNames = llamaNames.renamed(modules{AttentionNormAfter: "post_attention_layernorm", MLPNormAfter: "post_feedforward_layernorm"}, AttentionNorm, MLPNorm)
@@ -131,6 +132,7 @@ var families = map[string]family{
 			"num_experts": 128, "num_experts_per_tok": 8, "moe_intermediate_size": 768}`,
 		constant: map[string]string{"attention_dropout": "0.0", "decoder_sparse_step": "1", "output_router_logits": "false"},
 	},
+	"qwen2_moe": qwen2MoE, "glm4_moe": glm4MoE, "ernie4_5_moe": ernieMoE, "hunyuan_v1_moe": hunyuanMoE, "granitemoe": graniteMoE,
 	"mixtral": {
 		architecture: "MixtralForCausalLM", windows: allWindows, keys: []key{experts, tokenExperts},
 		names: llamaNames.renamed(modules{Router: "block_sparse_moe.gate", ExpertInner: "block_sparse_moe.experts.%d.w1",

@@ -27,7 +27,8 @@ type Features struct {
 	Experts       int  // experts of a layer; 0: none
 	TokenExperts  int  // experts that compute each token
 	ExpertMLP     int  // inner width of an expert, f
-	ExpertsNormed bool // the shares of a token's experts are scaled to add up to 1; else they are the router's probabilities
+	ExpertsNormed bool // the shares of a token's experts are scaled to add up to 1; else they are the router's scores
+	Routing
 
 	LearnedPositions bool    // a table of positions is added to the embedding, and queries and keys are not rotated
 	Interleaved      bool    // the rotation pairs neighbouring elements; else elements that are half of the rotated part apart

@@ -11,7 +11,7 @@ import (
 // values of absent ones.
 type key struct {
 	name string
-	// fields returns the features that the key sets: pointers of one type, *bool, *int or *float64.
+	// fields returns the features that the key sets: pointers of one type, *bool, *int or *float64, or a *Span that is [EachHead] for true.
 	fields func(*Features) []any
 }
 
@@ -44,6 +44,8 @@ func (k key) get(f *Features) any {
 		return *p
 	case *float64:
 		return *p
+	case *Span:
+		return *p == EachHead
 	default:
 		return *p.(*bool)
 	}
@@ -58,6 +60,8 @@ func (k key) set(f *Features, value any) {
 			*p = value.(float64)
 		case *bool:
 			*p = value.(bool)
+		case *Span:
+			*p = map[bool]Span{true: EachHead}[value.(bool)]
 		}
 	}
 }
@@ -98,13 +102,11 @@ func (c Config) validateFeatures() error {
 		k.set(&can, k.get(&c.Features))
 	}
 	can.Tied, can.Act = c.Tied, c.Act // every family can describe these
-	if fam.hasExperts() && !fam.denseToo() {
-		can.ExpertMLP = c.MLP
-	}
+	c.expertFeatures(&can)
 	has, may := reflect.ValueOf(c.Features), reflect.ValueOf(can)
-	for i := range has.NumField() {
-		name, value := has.Type().Field(i).Name, has.Field(i).Interface()
-		if value != may.Field(i).Interface() {
+	for _, field := range reflect.VisibleFields(has.Type()) {
+		name, value := field.Name, has.FieldByIndex(field.Index).Interface()
+		if !field.Anonymous && value != may.FieldByIndex(field.Index).Interface() {
 			return fmt.Errorf("%s is %v; the config.json of a %s model cannot say so", name, value, c.Family)
 		}
 		if x, ok := value.(float64); ok && (!(x >= 0) || x > math.MaxFloat32) {

@@ -24,7 +24,7 @@ const (
 // Layer returns the shape of layer i.
 func (c Config) Layer(i int) Layer {
 	l := Layer{Heads: c.Heads, KVHeads: c.KVHeads, HeadDim: c.HeadDim, Gated: c.Gated, Experts: c.ExpertsAt(i)}
-	if !l.Experts {
+	if l.MLP = c.SharedMLP; !l.Experts {
 		l.MLP = c.MLP
 	}
 	return l

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // Tensor is one parameter tensor of the model.
@@ -50,7 +51,9 @@ const (
 	Down
 	MLPNormAfter
 
-	// A layer with experts has these in place of Inner, Up and Down.
+	// A layer with experts has these. Inner, Up and Down are its shared expert, if it has one.
+	SharedGate     // [1, hidden] the gate of the shared expert
+	CorrectionBias // see [CorrectionTerms]
 	Router
 	ExpertInner
 	ExpertUp
@@ -79,6 +82,8 @@ type names struct {
 	embedding, positions, finalNorm, head string
 	layer                                 string // prefix of layer %d
 	modules                               modules
+	shared                                modules // the names of a shared expert, where they differ from those of an MLP
+	stacks                                stackNames
 	otherHead                             string // another name that some files use for the head, "" for none
 	transposed                            bool   // files hold the layers' matrices as [in, out]
 	byHead                                bool   // see Tensor.ByHead
@@ -97,6 +102,11 @@ func (t Tensor) Shape() []int64 {
 
 // FileShape is the tensor's shape in files of Hugging Face.
 func (t Tensor) FileShape() []int64 {
+	if n := int64(t.Cols / CorrectionTerms); t.Role == CorrectionBias && strings.Contains(t.Name, ".moe_statics.") {
+		return []int64{1, n} // ERNIE's
+	} else if t.Role == CorrectionBias {
+		return []int64{n}
+	}
 	if t.Transposed {
 		return []int64{int64(t.Cols), int64(t.Rows)}
 	}
@@ -165,6 +175,9 @@ func (c Config) Groups() []Group {
 func (c Config) layer(i int) []Tensor {
 	n := families[c.Family].names
 	t := &layerTensors{c: c, l: c.Layer(i), names: n, prefix: fmt.Sprintf(n.layer, i)}
+	if t.l.Experts {
+		t.names = n.renamed(n.shared)
+	}
 	t.norm(AttentionNorm, c.Hidden)
 	t.attention()
 	t.norm(AttentionNormAfter, c.Hidden)

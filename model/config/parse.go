@@ -66,6 +66,7 @@ func resolve(o *object) (Config, error) {
 	c.Tied = o.boolean("tie_word_embeddings", false)
 	c.readActivation(o)
 	c.readHeads(o)
+	o.sameInAllLayers(fam.mixture.lists)
 	c.readKeys(o, fam.keys)
 	c.readExperts(o)
 	c.readTokens(o)
@@ -93,10 +94,10 @@ func refuseHybrid(o *object, name string) error {
 
 // size reads a size that must be given, under the family's own name or the common one.
 func (c *Config) size(o *object, name string) int {
-	if alias := c.key(name); alias != name {
+	if alias := c.key(name); alias != name && name != families[c.Family].widthKey() {
 		return o.needEither(alias, name)
 	}
-	return o.need(name)
+	return o.need(c.key(name))
 }
 
 // readFamily reads model_type, and checks it against architectures.

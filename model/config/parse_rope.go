@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/skein-ml/skein/internal/exact"
 )
@@ -106,7 +107,7 @@ func (c *Config) readRopeKind(in *object) (r RopeScaling) {
 	case c.Family == "ministral3":
 		r.QueryBeta = in.number("llama_4_scaling_beta", 0)
 		in.take("max_position_embeddings") // a copy of the model's
-	case c.Family == "hunyuan_v1_dense" && r.Kind == "dynamic" && in.present("alpha"):
+	case strings.HasPrefix(c.Family, "hunyuan_v1_") && r.Kind == "dynamic" && in.present("alpha"):
 		if r.Kind, r.Factor = ntkAlpha, in.number("alpha", 0); !(r.Factor >= 1) || c.HeadDim <= 2 {
 			in.fail("alpha is %g with heads of %d; it must be at least 1, and the heads larger than 2", r.Factor, c.HeadDim)
 		}

@@ -25,7 +25,7 @@ var foreign = []feature{
 	{about: "multi-head latent attention", keys: []string{"kv_lora_rank"}},
 	{about: "attention in chunks", keys: []string{"attention_chunk_size"}, layers: []string{"chunked_attention"}},
 	{about: "a gate on attention's output", keys: []string{"attn_output_gate"}},
-	{about: "a mixture of experts of another kind than Mixtral's or Qwen3-MoE's", keys: []string{"num_experts", "num_local_experts", "n_routed_experts", "moe_num_experts"}},
+	{about: "a mixture of experts of a kind of its own", keys: []string{"num_experts", "num_local_experts", "n_routed_experts", "moe_num_experts"}},
 	{about: "positions by ALiBi", keys: []string{"alibi"}},
 	{about: "embeddings in every layer", keys: []string{"hidden_size_per_layer_input"}},
 	{about: "keys and values that layers share", keys: []string{"num_kv_shared_layers"}},

@@ -145,6 +145,9 @@ type output struct {
 
 // outputOf is a tensor of the source under its name in files.
 func outputOf(src Source, opts Options, t config.Tensor) output {
+	if t.Role == config.CorrectionBias {
+		return correctionOutput(src, opts.Passthrough.fileName(t.Name), t)
+	}
 	return output{opts.Passthrough.fileName(t.Name), opts.DType, t.FileShape(), t.Elements() * opts.DType.size(),
 		func(file vfs.File) error { return writeTensor(file, src, opts.DType, t) }}
 }
@@ -157,13 +160,18 @@ func planShards(src Source, opts Options) ([][]output, error) {
 		return nil, err
 	}
 	var all []output
+	stacks := stackOutputs(src, opts)
 	for _, t := range c.Tensors() {
 		if shape := src.Shape(t.Name); shape == nil {
 			return nil, fmt.Errorf("tensor %q is missing", t.Name)
 		} else if !slices.Equal(shape, t.Shape()) {
 			return nil, fmt.Errorf("tensor %q has shape %v, but the configuration asks for %v", t.Name, shape, t.Shape())
 		}
-		all = append(all, outputOf(src, opts, t))
+		outputs, stacked := stacks[t.Name]
+		if !stacked {
+			outputs = []output{outputOf(src, opts, t)}
+		}
+		all = append(all, outputs...)
 	}
 	shards := [][]output{nil}
 	var bytes int64
@@ -190,6 +198,9 @@ func writeFolder(temp string, src Source, opts Options, shards [][]output) error
 		if err := c.AddGeneration(generation); err != nil {
 			return err
 		}
+	}
+	if opts.Passthrough == nil {
+		c.PredictionLayers = 0
 	}
 	description, err := c.JSON(opts.DType.torchName())
 	if err != nil {
@@ -314,10 +325,7 @@ func writeTensor(file vfs.File, src Source, dtype DType, t config.Tensor) error 
 		if err != nil {
 			return err
 		}
-		read = func(off int64, dst []float32) error {
-			copy(dst, whole[off:])
-			return nil
-		}
+		read = copyOf(whole)
 	}
 	empty := !t.Bias && !(t.Vector && src.Config().NormPlusOne) && t.Part == config.NoAdapter // may be zero throughout; B of an adapter begins with zeros
 	err := writeValues(file, dtype, t.Elements(), func(off int64, dst []float32) error {

@@ -41,6 +41,7 @@ type stored struct {
 	transposed bool   // the file has the matrix as [in, out]
 	byHead     int    // heads of a tensor that the file stores head by head, each with its q, k and v; 0: all queries come first
 	packed     packed // how a matrix of few bits is read, whose shape and type are those of its values; nil: it is none
+	view       view   // nil: the tensor is stored by itself
 }
 
 // elements is the number of elements, of a matrix of few bits that of its values.
@@ -229,6 +230,9 @@ func (f *Folder) matchTensors() error {
 	if err := f.addPrefix(); err != nil {
 		return err
 	}
+	if err := f.unstack(); err != nil {
+		return err
+	}
 	embedding, head := f.config.EmbeddingName(), f.config.UntiedHead()
 	matched := make(map[string]stored, len(f.tensors))
 	want := f.config.Tensors()
@@ -245,6 +249,9 @@ func (f *Folder) matchTensors() error {
 			return fmt.Errorf("tensor %q is stored as %s; only F32, BF16 and F16 are read", t.Name, s.dtype)
 		}
 		s.transposed, s.byHead = t.Transposed && s.packed == nil, t.ByHead
+		if t.Role == config.CorrectionBias {
+			s = s.inTerms()
+		}
 		matched[t.Name] = s
 	}
 	var buffers []string
@@ -380,6 +387,9 @@ var chunks = sync.Pool{New: func() any { return new([4 * chunkElements]byte) }}
 
 // read fills dst with the elements from off on.
 func (s stored) read(off int64, dst []float32) error {
+	if s.view != nil {
+		return s.view(off, dst)
+	}
 	if s.transposed {
 		return s.readTransposed(off, dst)
 	}

@@ -12,14 +12,14 @@ import (
 	"github.com/skein-ml/skein/model/config"
 )
 
-// Passthrough is what the files of a multimodal model have beside its text part. An export copies these tensors unchanged,
-// and names those of the text part as the files do. It is valid while its [Folder] is open.
+// Passthrough is what the files of a multimodal model have beside its text part, and a model's layers for multi-token prediction.
+// An export copies these tensors unchanged, and names those of the text part as the files do. It is valid while its [Folder] is open.
 type Passthrough struct {
 	tensors map[string]stored
 	trunk   string // prefix of the text part's tensors in the files, in place of "model."
 }
 
-// Passthrough returns what is beside the text part; nil for a text model.
+// Passthrough returns what is beside the text part; nil if the configuration has room for nothing.
 func (f *Folder) Passthrough() *Passthrough { return f.passthrough }
 
 // PassthroughOf returns the result of a model's method Passthrough; nil if it has none.
@@ -32,7 +32,7 @@ func PassthroughOf(model any) *Passthrough {
 
 // separateText leaves only the text part in f.tensors, under the names of a text model.
 func (f *Folder) separateText() error {
-	if f.config.Multimodal.Type == "" {
+	if !f.config.HasPassthrough() {
 		return nil
 	}
 	p, text := &Passthrough{tensors: map[string]stored{}, trunk: f.config.Trunk()}, map[string]stored{}
@@ -41,7 +41,7 @@ func (f *Folder) separateText() error {
 		if other, twice := text[own]; twice {
 			return fmt.Errorf("tensors %q and %q are the same of the text part; remove one", other.name, name)
 		}
-		if config.OutsideText(name) {
+		if config.OutsideText(name) || f.config.OfPredictionLayer(own) {
 			p.tensors[name] = f.tensors[name]
 			continue
 		}

@@ -66,6 +66,9 @@ func (t *Tensors) ReadRange(name string, as config.Tensor, elemOff int64, dst []
 	case s.dtype.size() == 0:
 		return fmt.Errorf("tensor %q is stored as %s; only F32, BF16 and F16 are read", name, s.dtype)
 	}
+	if as.Role == config.CorrectionBias {
+		s = s.inTerms()
+	}
 	if n := s.elements(); elemOff < 0 || elemOff > n || int64(len(dst)) > n-elemOff {
 		return fmt.Errorf("elements %d to %d lie outside tensor %q, which has %d", elemOff, elemOff+int64(len(dst)), name, n)
 	}

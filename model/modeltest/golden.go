@@ -163,7 +163,7 @@ func (g Golden) floats(t testing.TB, name string) []float32 {
 }
 
 // Weights are the loud weights of a configuration: a [config.Weights] whose tensors are random numbers, with the
-// tensor's name as the seed. All values are exact in BF16.
+// tensor's name as the seed. All values are exact in BF16, those of a correction bias as its terms.
 type Weights struct{ Model config.Config }
 
 // Config is the model's configuration.
@@ -185,6 +185,10 @@ func (w Weights) Close() error { return nil }
 // ReadRange draws a tensor and copies a part of it.
 func (w Weights) ReadRange(name string, elemOff int64, dst []float32) error {
 	for _, t := range w.Model.Tensors() {
+		if t.Name == name && t.Role == config.CorrectionBias {
+			copy(dst, config.SplitCorrection(correction(name, t.Cols/config.CorrectionTerms))[elemOff:])
+			return nil
+		}
 		if t.Name == name {
 			copy(dst, Draw(name, int(t.Elements()))[elemOff:])
 			if w.Model.NormPlusOne && isNorm(name) {
@@ -196,6 +200,16 @@ func (w Weights) ReadRange(name string, elemOff int64, dst []float32) error {
 		}
 	}
 	return fmt.Errorf("no tensor %s", name)
+}
+
+// correction draws a correction bias. Its numbers lie so far from 0 that tokens would go to other experts if they were rounded
+// to BF16.
+func correction(name string, experts int) []float32 {
+	bias := Draw(name, experts)
+	for i := range bias {
+		bias[i] += 32
+	}
+	return bias
 }
 
 // Draw draws n numbers for a tensor. Each is the sum of twelve 16-bit numbers, which is close to normally

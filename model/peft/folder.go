@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/skein-ml/skein/internal/vfs"
+	"github.com/skein-ml/skein/model/config"
 	"github.com/skein-ml/skein/model/hf"
 )
 
@@ -53,10 +54,11 @@ const (
 	partFrozen              part = ".base_layer.weight"                    // a copy of the base's matrix, which peft adds
 	partBaseBias            part = ".base_layer.bias"                      // the module's bias, trained with the adapter
 	partWeight, partBias    part = ".weight", ".bias"                      // the module's own tensors, trained whole
+	partCorrection          part = config.CorrectionSuffix                 // of a router that was trained whole
 )
 
 // allParts lists longer endings first, so that the first that fits a name is the right one.
-var allParts = []part{partA, partB, partBBias, partTableA, partTableB, partMagnitude, partGate, partTokens, partFrozen, partBaseBias, partWeight, partBias}
+var allParts = []part{partA, partB, partBBias, partTableA, partTableB, partMagnitude, partGate, partTokens, partFrozen, partBaseBias, partWeight, partBias, partCorrection}
 
 // Find returns the folder in dir that holds an adapter, "" if there is none. That is dir itself or, as peft saves
 // adapters with a name, the only folder in dir that has one. A folder with a whole model counts as a model, even if

@@ -87,6 +87,12 @@ func (m *matcher) of(t config.Tensor) *change {
 }
 
 func (m *matcher) module(module string, p parts) error {
+	if t, ok := m.named(module, string(partCorrection)); ok && p[partCorrection] != "" {
+		m.of(t).whole = p[partCorrection]
+		if err := m.shaped(p[partCorrection], t, t.FileShape()...); err != nil || len(p) == 1 {
+			return err
+		}
+	}
 	t, ok := m.named(module, string(partWeight))
 	if !ok {
 		return fmt.Errorf("it is for another base: it changes %s, and a %s model of %d layers has no such module", clip(module), m.config.Family, m.config.Layers)
@@ -99,8 +105,8 @@ func (m *matcher) module(module string, p parts) error {
 		}
 		var err error
 		switch part {
-		case partA, partB, partTableA, partTableB:
-			continue // A and B are handled together below
+		case partA, partB, partTableA, partTableB, partCorrection:
+			continue // A and B are handled together below, and the last one above
 		case partWeight:
 			c.whole, err = name, m.replaces(c, name)
 		case partFrozen:

@@ -28,6 +28,11 @@ NEOX = dict(COMMON, model_type="gpt_neox", architectures=["GPTNeoXForCausalLM"],
     max_position_embeddings=64, tie_word_embeddings=False)
 SMALL = dict(COMMON, num_hidden_layers=2, vocab_size=47, hidden_size=32, intermediate_size=37, num_attention_heads=4, num_key_value_heads=2, head_dim=10,
     rms_norm_eps=1e-3, rope_theta=10000.0, max_position_embeddings=64, pad_token_id=0)
+MIXTURE = dict(SMALL, hidden_size=24, intermediate_size=21, num_attention_heads=2, num_key_value_heads=1, head_dim=None)
+LATENT = dict(MIXTURE, num_attention_heads=3, num_key_value_heads=3, q_lora_rank=11, kv_lora_rank=8, qk_nope_head_dim=6, qk_rope_head_dim=4,
+    n_routed_experts=4, num_experts_per_tok=2, moe_intermediate_size=9, first_k_dense_replace=1)
+LLAMA4 = dict(model_type="llama4_text", head_dim=10, intermediate_size=11, intermediate_size_mlp=21, num_local_experts=3, interleave_moe_layer_step=2,
+    no_rope_layers=[1, 0], attention_chunk_size=8, floor_scale=6, attn_scale=0.4)
 MODELS = {
     "llama-tied-gqa": dict(COMMON, model_type="llama", architectures=["LlamaForCausalLM"], vocab_size=67, hidden_size=39,
         intermediate_size=56, num_attention_heads=3, num_key_value_heads=1, head_dim=16, rms_norm_eps=1e-3, rope_theta=10000.0,
@@ -69,6 +74,23 @@ MODELS = {
     "olmoe": dict(COMMON, model_type="olmoe", architectures=["OlmoeForCausalLM"], num_hidden_layers=2, vocab_size=48, hidden_size=40, intermediate_size=17,
         num_experts=5, num_experts_per_tok=2, norm_topk_prob=False, num_attention_heads=4, num_key_value_heads=2, rms_norm_eps=1e-3, rope_theta=10000.0,
         max_position_embeddings=64, tie_word_embeddings=False, attention_bias=False, pad_token_id=0),
+    "qwen2-moe": dict(MIXTURE, model_type="qwen2_moe", architectures=["Qwen2MoeForCausalLM"], vocab_size=114, num_experts=4, num_experts_per_tok=2,
+        moe_intermediate_size=11, shared_expert_intermediate_size=26),
+    "glm4-moe": dict(MIXTURE, model_type="glm4_moe", architectures=["Glm4MoeForCausalLM"], vocab_size=39, n_routed_experts=6, num_experts_per_tok=2,
+        moe_intermediate_size=9, n_shared_experts=2, n_group=3, topk_group=2, routed_scaling_factor=2.5, head_dim=12, attention_bias=True, use_qk_norm=True),
+    "ernie4_5-moe": dict(MIXTURE, model_type="ernie4_5_moe", architectures=["Ernie4_5_MoeForCausalLM"], vocab_size=44, moe_num_experts=4, moe_k=2,
+        moe_intermediate_size=9),
+    "hunyuan-moe": dict(MIXTURE, model_type="hunyuan_v1_moe", architectures=["HunYuanMoEV1ForCausalLM"], vocab_size=58, num_experts=3, moe_topk=[2, 2],
+        intermediate_size=13, head_dim=10, rope_scaling=dict(type="dynamic", alpha=50.0, factor=1.0)),
+    "granite-moe": dict(MIXTURE, model_type="granitemoe", architectures=["GraniteMoeForCausalLM"], vocab_size=89, num_local_experts=3, num_experts_per_tok=2,
+        intermediate_size=13, tie_word_embeddings=True, embedding_multiplier=3.0, residual_multiplier=0.22, attention_multiplier=0.4, logits_scaling=0.75),
+    "deepseek-v2": dict(LATENT, model_type="deepseek_v2", architectures=["DeepseekV2ForCausalLM"], vocab_size=83, q_lora_rank=None, v_head_dim=6,
+        n_routed_experts=6, n_group=3, topk_group=1, topk_method="group_limited_greedy", routed_scaling_factor=3.0, n_shared_experts=2,
+        rope_scaling=dict(type="yarn", factor=4.0, original_max_position_embeddings=16, mscale=0.707, mscale_all_dim=0.707)),
+    "deepseek-v3": dict(LATENT, model_type="deepseek_v3", architectures=["DeepseekV3ForCausalLM"], vocab_size=65, v_head_dim=7, n_group=2, topk_group=1,
+        rope_scaling=dict(type="yarn", factor=4.0, original_max_position_embeddings=16, mscale=1.0, mscale_all_dim=1.0)),
+    "glm4-moe-lite": dict(LATENT, model_type="glm4_moe_lite", architectures=["Glm4MoeLiteForCausalLM"], vocab_size=49, v_head_dim=10, rope_interleave=False),
+    "llama4": dict(MIXTURE, **LLAMA4, architectures=["Llama4ForCausalLM"], vocab_size=128),
     "smollm3": dict(COMMON, model_type="smollm3", architectures=["SmolLM3ForCausalLM"], vocab_size=55, hidden_size=37,
         intermediate_size=47, num_attention_heads=4, num_key_value_heads=2, head_dim=12, rms_norm_eps=1e-3, rope_theta=10000.0,
         max_position_embeddings=64, tie_word_embeddings=True, attention_bias=False, mlp_bias=False, no_rope_layers=[1, 0, 1],
@@ -142,6 +164,8 @@ MULTIMODAL = {
             rope_scaling=dict(rope_type="linear", factor=8.0))),
     "mistral3": dict(model_type="mistral3", architectures=["Mistral3ForConditionalGeneration"], vision_config=dict(SEEING, model_type="pixtral"),
         tie_word_embeddings=False, image_token_index=99, text_config=dict(TEXT, model_type="mistral", head_dim=12, sliding_window=None, rope_theta=1e9)),
+    "llama4": dict(model_type="llama4", architectures=["Llama4ForConditionalGeneration"], text_config=dict(TEXT, **LLAMA4, use_qk_norm=False),
+        vision_config=dict(SEEING, vision_output_dim=8, projector_input_dim=8, projector_output_dim=8)),
     "qwen2_5_vl": dict(TEXT, model_type="qwen2_5_vl", architectures=["Qwen2_5_VLForConditionalGeneration"], tie_word_embeddings=True,
         vision_config=dict(QWEN_SEEING, fullatt_block_indexes=[0]), rope_theta=1e6, rope_scaling=dict(type="mrope", mrope_section=[2, 1, 1])),
     "qwen3_vl": dict(model_type="qwen3_vl", architectures=["Qwen3VLForConditionalGeneration"],
@@ -237,21 +261,31 @@ def build(conf):
                 p.copy_(by_head(x.reshape(p.shape), (3, m.config.num_attention_heads)))
             else:
                 p.copy_(x.reshape(p.shape))
+        for k, b in corrections(m):
+            b.copy_(torch.from_numpy(draw(k, b.numel())).reshape(b.shape) + 32)  # bf16 would round the differences away
     m.get_input_embeddings().padding_idx = None  # or the padding token's embedding would learn nothing
     return m.eval()  # without dropout
 
 
+def corrections(m):
+    """The routers' correction biases, by their names in files."""
+    return [(k.replace("gate.moe_statics", "moe_statics"), b) for k, b in m.state_dict().items() if k.endswith("e_score_correction_bias")]
+
+
 def stored(m, name, t):
     """What files have for a parameter or its gradient: its name, or each expert's names with views."""
-    name = name.replace("model.language_model.", "model.")
+    name = name.replace("model.language_model.", "model.").removeprefix("language_model.")
     if m.config.model_type == "gpt_neox":
         name = name.replace("lm_head", "embed_out")
     gate, up, down = "gate_proj", "up_proj", "down_proj"
     if m.config.model_type == "mixtral":
         name, gate, up, down = name.replace(".mlp.", ".block_sparse_moe."), "w1", "w3", "w2"
+    name = name.replace("block_sparse_moe.router.weight", "block_sparse_moe.router.layer.weight")
     if ".experts." not in name:
         return [(name, t)]
     prefix, _, kind = name.rpartition(".")
+    if "llama4" in m.config.model_type:
+        t = t.transpose(1, 2)
     if kind == "down_proj":
         return [(f"{prefix}.{e}.{down}.weight", x) for e, x in enumerate(t)]
     return [(f"{prefix}.{e}.{half}.weight", x) for e, both in enumerate(t) for half, x in zip((gate, up), both.chunk(2))]
@@ -292,10 +326,14 @@ def main():
         m = build(conf)
         if name in MULTIMODAL:
             build(conf).to(torch.bfloat16).save_pretrained(os.path.join(OUT, name))
-        check_mask(m, conf)
+        alone = "llama4" in conf["model_type"]  # it counts positions from the first row, whatever position_ids says
+        if not alone:
+            check_mask(m, conf)
         ids, targets, pos, doc = tokens(name, m.config.get_text_config().vocab_size)
         att = masks(m, doc)
         run = lambda: m(input_ids=ids, position_ids=pos, attention_mask=att).logits
+        if alone:
+            run = lambda: torch.cat([m(input_ids=one[None]).logits[0] for one in ids.reshape(-1).split(sum(DOCS, []))])
         loss = lambda lg: F.cross_entropy(lg.reshape(-1, lg.size(-1)), targets.reshape(-1), ignore_index=-100)
         logits = run()
         first = loss(logits)
@@ -307,6 +345,8 @@ def main():
             if "query_key_value" in k:
                 g = by_head(g, (m.config.num_attention_heads, 3))
             out["grad." + k] = g.clone().contiguous()
+        for k, b in corrections(m):
+            out["grad." + k] = torch.zeros(3 * b.numel())  # Skein holds it as three terms
         decay = [p for k, p in m.named_parameters() if p.dim() > 1]
         other = [p for k, p in m.named_parameters() if p.dim() <= 1]
         opt = torch.optim.AdamW([{"params": decay, "weight_decay": 0.1}, {"params": other, "weight_decay": 0.0}], lr=1e-3,

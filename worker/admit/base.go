@@ -56,9 +56,9 @@ func hashModel(w config.Weights) (hash shard.Digest, exact bool, err error) {
 }
 
 // keepsBase tells whether the job needs weights of the base model that its checkpoints lack: frozen ones, or for the export
-// a vision encoder.
+// a vision encoder or layers for multi-token prediction.
 func (a *ResolvedJob) keepsBase() bool {
-	return a.Config.Frozen() || a.Config.Model.Multimodal.Type != ""
+	return a.Config.Frozen() || a.Config.Model.HasPassthrough()
 }
 
 // KeepBase copies the base model's weights into the job's folder, unless all of them are trained. Not a bit is lost.

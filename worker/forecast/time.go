@@ -41,7 +41,7 @@ func workOf(c config.Config, trained int64, tokens int) (w work) {
 		w.products += float64(c.Hidden) * (2*inner + 2*float64(c.KVHeads*c.HeadDim))
 		mlp := float64(c.Hidden * c.MLP)
 		if c.ExpertsAt(layer) {
-			mlp = float64(c.Hidden * c.MLP * c.TokenExperts)
+			mlp = float64(c.Hidden * (c.ExpertMLP*c.TokenExperts + c.SharedMLP))
 		}
 		mlps += mlp
 		met := float64(tokens)

@@ -103,7 +103,7 @@ func (e export) write(ctx context.Context, env admit.Env, opt hf.Options) (int64
 	c := described.Config()
 	r := result{source: saved{readUntil{ctx, ck}, c}, job: &jobspec.Job{}, place: e.place, newTemplate: described.NewTemplate}
 	var spec *jobspec.Resolved
-	if !r.made(c, ck.Manifest) || c.Multimodal.Type != "" { // an adapter or a part of the model, unless a file was exchanged
+	if !r.made(c, ck.Manifest) || c.HasPassthrough() { // an adapter or a part of the model, unless a file was exchanged
 		if spec, err = specOf(fsys, store); err != nil {
 			return 0, fmt.Errorf("%s: the job that has trained a part of it, or an adapter: %w", store, err)
 		}
