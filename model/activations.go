@@ -27,7 +27,8 @@ type layerActs struct {
 	attn, mlp      branch        // the results of attention and MLP, before the norms that follow them
 	inner          device.Tensor // [N, U] before the activation
 	stats1, stats2 device.Tensor // [N, S]
-	experts        expertActs    // instead of inner in a layer with experts
+	latent         latentActs
+	experts        expertActs // instead of inner in a layer with experts
 }
 
 // scratch is memory that one layer uses while it is computed. Its contents are not needed afterwards.
@@ -49,6 +50,7 @@ type scratch struct {
 	delta, wideB, directed device.Tensor
 
 	experts expertScratch
+	latent  latentScratch
 }
 
 // keptSpecs lists the activations of a layer that only full checkpointing computes again.

@@ -70,7 +70,7 @@ func (l *lowRank) none() bool { return l == nil || l.a == nil }
 // productOf returns the product of a layer to which a module belongs, and the module's first column there.
 func (m *Model) productOf(layer int, r config.Role) (product, column int) {
 	l := m.layers[layer]
-	q, kv := l.QueryCols(), l.KeyCols()
+	q, kv := l.QueryInCols(), l.KeyCols()
 	switch r {
 	case config.Query:
 		return productQKV, 0
@@ -80,6 +80,10 @@ func (m *Model) productOf(layer int, r config.Role) (product, column int) {
 		return productQKV, q + kv
 	case config.Output:
 		return productOut, 0
+	case config.QueryUp:
+		return productQueryUp, 0
+	case config.KeyValueUp:
+		return productKeyValueUp, 0
 	case config.Up:
 		return productInner, l.MLP
 	case config.Inner:

@@ -9,6 +9,9 @@ import (
 func (m *Model) attentionSpecs(l config.Layer, x *layerActs) []tensorSpec {
 	n := m.rows()
 	list := []tensorSpec{{&x.lse, device.F32, l.Heads, n}}
+	if l.Latent.Enabled() {
+		return append(list, m.latentSpecs(l, &x.latent)...)
+	}
 	if sq, sk := m.qkStats(l); sq > 0 {
 		list = append(list, tensorSpec{&x.qk, m.opt.DType, n, l.QueryCols() + l.KeyCols()},
 			tensorSpec{&x.statsQ, device.F32, n * sq, 1}, tensorSpec{&x.statsK, device.F32, n * sk, 1})
@@ -18,6 +21,9 @@ func (m *Model) attentionSpecs(l config.Layer, x *layerActs) []tensorSpec {
 
 // attentionScratchSpecs lists the scratch tensors of attention.
 func (m *Model) attentionScratchSpecs(l config.Layer, x *scratch) []tensorSpec {
+	if l.Latent.Enabled() {
+		return m.latentScratchSpecs(l, &x.latent)
+	}
 	if m.opt.ForwardOnly || m.cfg.QKNorm == config.NoNorm {
 		return nil
 	}
@@ -34,11 +40,15 @@ func (m *Model) attentionNeed(l config.Layer, sh device.Shape) int64 {
 	if m.cfg.QKNorm != config.NoNorm {
 		need = max(need, m.dev.Need(device.OpNormGrad, sh))
 	}
-	return max(need, m.dev.Need(device.OpAttentionGrad, sh))
+	return max(need, m.dev.Need(device.OpAttentionGrad, sh), m.latentNeed(l, sh))
 }
 
 // attentionBackward turns the gradient at attention's result, in x.q, into that at the product q | k | v, in x.dqkv.
 func (m *Model) attentionBackward(s device.Stream, b batchView, i int, a layerActs, x scratch, g *layerGrads) {
+	if m.layers[i].Latent.Enabled() {
+		m.latentBackward(s, b, i, a, x, g)
+		return
+	}
 	q, k, v := m.attended(i, a)
 	dq, dk, dv := m.split(i, x.dqkv)
 	if !x.dqk.IsZero() {

@@ -29,8 +29,12 @@ func (m *Model) layerForwardWith(s device.Stream, b batchView, i int, a layerAct
 	w, x := &m.weights.layers[i], m.scratchOf(i, b.n)
 	read := m.norm(s, x.c1, a.stats1, r.in, w.attn)
 	m.linear(s, a.qkv, read, w.qkv, w.qkvBias, &w.lora[productQKV])
-	q, k, v := m.heads(s, b, i, a)
-	attend(a.o, q, k, v)
+	if m.layers[i].Latent.Enabled() {
+		m.latentForward(s, b, i, a, x, attend)
+	} else {
+		q, k, v := m.heads(s, b, i, a)
+		attend(a.o, q, k, v)
+	}
 	m.join(s, x, a.mid, r.in, a.o, w.out, w.outBias, &w.lora[productOut], w.attnAfter, a.attn)
 
 	m.mlpInner(s, b, i, a, r.in)

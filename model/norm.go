@@ -106,7 +106,7 @@ func (m *Model) orUnused(g device.Tensor, p part, row int) device.Tensor {
 
 // newUnusedNorms allocates the memory to which frozen norms write their gradients.
 func (m *Model) newUnusedNorms() (err error) {
-	m.unusedNorms, err = m.mem.tensor(device.KindWorkspace, device.F32, 2, max(m.cfg.Hidden, m.widest(config.Layer.QueryCols)))
+	m.unusedNorms, err = m.mem.tensor(device.KindWorkspace, device.F32, 2, max(m.cfg.Hidden, m.widest(config.Layer.QueryCols), m.cfg.Latent.QueryRank, m.cfg.Latent.KVRank))
 	return err
 }
 

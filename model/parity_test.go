@@ -291,6 +291,9 @@ var mutants = []struct {
 	{"glm4-moe", "no factor on shares", map[string]any{"routed_scaling_factor": 1.0}},
 	{"glm4-moe", "no shared expert", map[string]any{"n_shared_experts": 0}},
 	{"granite-moe", "no factor on the residual stream", map[string]any{"residual_multiplier": 1.0}},
+	{"deepseek-v2", "no groups", map[string]any{"topk_method": "greedy"}},
+	{"deepseek-v3", "halves are rotated", map[string]any{"rope_interleave": false}},
+	{"glm4-moe-lite", "neighbours are rotated", map[string]any{"rope_interleave": true}},
 	{"smollm3", "every layer rotates", map[string]any{"no_rope_layers": []int{1, 1, 1}}},
 	{"ministral", "another layer without a window", map[string]any{"layer_types": []string{"sliding_attention", "full_attention", "sliding_attention"}}},
 	{"gemma2", "no cap on scores", map[string]any{"attn_logit_softcapping": nil}},
@@ -447,7 +450,7 @@ func genericDevice(t testing.TB) device.Device {
 
 func TestCheckpointingModesGiveTheSameBits(t *testing.T) {
 	eachPath(t, func(t *testing.T, dev device.Device) {
-		for _, golden := range []string{"llama-tied-gqa", "gpt2-tanh", "qwen3-moe", "qwen2-moe"} {
+		for _, golden := range []string{"llama-tied-gqa", "gpt2-tanh", "qwen3-moe", "qwen2-moe", "deepseek-v3"} {
 			for _, dt := range []device.DType{device.F32, device.BF16} {
 				g := modeltest.Load(t, golden)
 				w := modeltest.Weights{Model: g.Config}

@@ -103,7 +103,9 @@ type Weights struct {
 type layerWeights struct {
 	layerNorms
 	qkv, out, inner, down                 device.Weight
+	queryUp, keyValueUp                   device.Weight  // of latent attention; nil: none
 	qkvBias, outBias, innerBias, downBias device.Tensor  // [1, out] or none
+	upBias                                device.Tensor  // none, as no latent attention has one
 	experts                               *expertWeights // instead of inner and down; nil: none
 	prefix                                device.Tensor  // [virtual tokens, 2K] trained keys and values, or none
 
@@ -272,6 +274,8 @@ const (
 	productOut
 	productInner
 	productDown
+	productQueryUp
+	productKeyValueUp
 	productCount
 )
 
@@ -280,7 +284,8 @@ const (
 func (m *Model) products(layer int) [productCount]product {
 	l, hidden := m.layers[layer], m.cfg.Hidden
 	return [productCount]product{{config.Query, l.MixerInCols(), hidden}, {config.Output, hidden, l.MixerOutCols()},
-		{config.Inner, l.InnerCols(), hidden}, {config.Down, hidden, l.MLP}}
+		{config.Inner, l.InnerCols(), hidden}, {config.Down, hidden, l.MLP},
+		{config.QueryUp, l.QueryCols(), l.Latent.QueryRank}, {config.KeyValueUp, l.KeyValueUpCols(), l.Latent.KVRank}}
 }
 
 // allProducts lists the different products of all layers.
@@ -301,6 +306,10 @@ func (w *layerWeights) of(r config.Role) (bias *device.Tensor, weight *device.We
 		return &w.qkvBias, &w.qkv
 	case config.Output:
 		return &w.outBias, &w.out
+	case config.QueryUp:
+		return &w.upBias, &w.queryUp
+	case config.KeyValueUp:
+		return &w.upBias, &w.keyValueUp
 	case config.Inner:
 		return &w.innerBias, &w.inner
 	default:
@@ -411,7 +420,7 @@ func (m *Model) repack(s device.Stream, b int) {
 	if b >= 1 && b <= m.cfg.Layers {
 		l := &w.layers[b-1]
 		m.repackNorms(s, &l.layerNorms, b)
-		m.packAll(s, l.qkv, l.out, l.inner, l.down)
+		m.packAll(s, l.qkv, l.out, l.inner, l.down, l.queryUp, l.keyValueUp)
 		m.repackExperts(s, l.experts)
 	}
 }

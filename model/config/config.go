@@ -53,6 +53,7 @@ type Config struct {
 	Prefix bool
 
 	Features
+	Latent Latent
 
 	NormEps   float32 // ε of every norm
 	RopeTheta float64 // base of the rotary frequencies; 0 without them
@@ -153,6 +154,9 @@ func (c Config) Validate() error {
 	}
 	if !(c.InitStd > 0) || c.InitStd > 1 {
 		return fmt.Errorf("initializer_range is %g; it must lie between 0 and 1", c.InitStd)
+	}
+	if err := c.validateLatent(); err != nil {
+		return err
 	}
 	if err := c.validateRope(); err != nil {
 		return err

@@ -79,6 +79,8 @@ func (c Config) RotaryDims() int {
 	switch {
 	case !c.Rotary():
 		return 0
+	case c.Latent.Enabled():
+		return c.Latent.RopeDim
 	case c.RotaryShare == 0:
 		return c.HeadDim
 	}
@@ -90,6 +92,8 @@ func (c Config) AttentionScale() float64 {
 	switch {
 	case c.AttentionMultiplier != 0:
 		return c.AttentionMultiplier
+	case c.Latent.Enabled():
+		return c.Rope.latentScale() / math.Sqrt(float64(c.HeadDim))
 	case c.QueryScalar != 0:
 		return 1 / math.Sqrt(float64(c.QueryScalar))
 	}

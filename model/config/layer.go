@@ -7,6 +7,7 @@ import "slices"
 type Layer struct {
 	Mixer                   Mixer
 	Heads, KVHeads, HeadDim int // of attention
+	Latent                  Latent
 
 	MLP     int  // inner width of the MLP; 0: the layer has none
 	Gated   bool // the MLP's first product is gate | up
@@ -23,7 +24,7 @@ const (
 
 // Layer returns the shape of layer i.
 func (c Config) Layer(i int) Layer {
-	l := Layer{Heads: c.Heads, KVHeads: c.KVHeads, HeadDim: c.HeadDim, Gated: c.Gated, Experts: c.ExpertsAt(i)}
+	l := Layer{Heads: c.Heads, KVHeads: c.KVHeads, HeadDim: c.HeadDim, Latent: c.Latent, Gated: c.Gated, Experts: c.ExpertsAt(i)}
 	if l.MLP = c.SharedMLP; !l.Experts {
 		l.MLP = c.MLP
 	}
@@ -47,10 +48,20 @@ func (l Layer) QueryCols() int { return l.Heads * l.HeadDim }
 func (l Layer) KeyCols() int { return l.KVHeads * l.HeadDim }
 
 // MixerInCols is the number of columns of the product that the mixer reads: q | k | v for attention.
-func (l Layer) MixerInCols() int { return l.QueryCols() + 2*l.KeyCols() }
+func (l Layer) MixerInCols() int {
+	if l.Latent.Enabled() {
+		return l.QueryInCols() + l.Latent.KVRank + l.Latent.RopeDim
+	}
+	return l.QueryCols() + 2*l.KeyCols()
+}
 
 // MixerOutCols is the width of the mixer's result, which the output product reads.
-func (l Layer) MixerOutCols() int { return l.QueryCols() }
+func (l Layer) MixerOutCols() int {
+	if l.Latent.Enabled() {
+		return l.Heads * l.Latent.ValueDim
+	}
+	return l.QueryCols()
+}
 
 // InnerCols is the number of columns of the MLP's first product: 2·MLP for gate | up, or MLP without a gate.
 func (l Layer) InnerCols() int {

@@ -43,6 +43,8 @@ const (
 	Value
 	QueryNorm
 	KeyNorm
+	QueryUp // of latent attention, where Query and Key are the products that make its two vectors
+	KeyValueUp
 	Output
 	AttentionNormAfter
 	MLPNorm // before the MLP
@@ -223,6 +225,10 @@ func (t *layerTensors) product(bias bool, in int, first Role, rows ...int) {
 }
 
 func (t *layerTensors) attention() {
+	if t.l.Latent.Enabled() {
+		t.latent()
+		return
+	}
 	c, q, kv, first := t.c, t.l.QueryCols(), t.l.KeyCols(), len(t.list)
 	if t.names.fused(Query) {
 		t.product(c.AttentionBias, c.Hidden, Query, q+2*kv)

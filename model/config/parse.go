@@ -142,6 +142,10 @@ func (c *Config) readActivation(o *object) {
 }
 
 func (c *Config) readHeads(o *object) {
+	if families[c.Family].hasLatent() {
+		c.readLatent(o)
+		return
+	}
 	c.KVHeads = c.Heads
 	if !families[c.Family].manyHeads {
 		c.KVHeads = o.integer("num_key_value_heads", c.Heads)

@@ -22,7 +22,7 @@ var foreign = []feature{
 	{about: "state-space or recurrent layers", layers: []string{"mamba", "linear_attention"},
 		keys: []string{"state_size", "mamba_d_state", "mamba_n_heads", "ssm_state_size", "lru_width", "rwkv_version", "attention_hidden_size"}},
 	{about: "short convolutions", keys: []string{"conv_L_cache"}, layers: []string{"conv"}},
-	{about: "multi-head latent attention", keys: []string{"kv_lora_rank"}},
+	{about: "latent attention of a kind of its own", keys: []string{"kv_lora_rank"}},
 	{about: "attention in chunks", keys: []string{"attention_chunk_size"}, layers: []string{"chunked_attention"}},
 	{about: "a gate on attention's output", keys: []string{"attn_output_gate"}},
 	{about: "a mixture of experts of a kind of its own", keys: []string{"num_experts", "num_local_experts", "n_routed_experts", "moe_num_experts"}},

@@ -41,7 +41,9 @@ func (c Config) JSON(dtype string) ([]byte, error) {
 	put("hidden_act", c.activationName())
 	if !fam.manyHeads {
 		w.put("num_key_value_heads", c.KVHeads)
-		if c.Family != "qwen2" || c.HeadDim*c.Heads != c.Hidden {
+		if fam.hasLatent() {
+			c.writeLatent(&w)
+		} else if c.Family != "qwen2" || c.HeadDim*c.Heads != c.Hidden {
 			w.put("head_dim", c.HeadDim)
 		}
 	}

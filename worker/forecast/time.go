@@ -38,7 +38,8 @@ type work struct {
 func workOf(c config.Config, trained int64, tokens int) (w work) {
 	inner, mlps := float64(c.Heads*c.HeadDim), 0.
 	for layer := range c.Layers {
-		w.products += float64(c.Hidden) * (2*inner + 2*float64(c.KVHeads*c.HeadDim))
+		l := c.Layer(layer)
+		w.products += float64(c.Hidden*(l.MixerInCols()+l.MixerOutCols()) + l.Latent.QueryRank*l.QueryCols() + l.Latent.KVRank*l.KeyValueUpCols())
 		mlp := float64(c.Hidden * c.MLP)
 		if c.ExpertsAt(layer) {
 			mlp = float64(c.Hidden * (c.ExpertMLP*c.TokenExperts + c.SharedMLP))
