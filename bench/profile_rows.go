@@ -121,11 +121,19 @@ func (p *Profiler) Download(s device.Stream, host []byte, src device.Buf) {
 	p.Device.Download(s, host, src)
 }
 
-// AttentionDecode implements [device.Attentions].
-func (p *Profiler) AttentionDecode(s device.Stream, o, q, keys, values device.Tensor, n int, a device.AttnShape) {
-	seen := device.Tensor{Buf: keys.Buf, DT: keys.DT, Rows: n, Cols: keys.Cols}
-	defer p.watch(s, "AttentionDecode", heads(a), 0, size(o, q)+2*size(seen))()
-	p.Device.AttentionDecode(s, o, q, keys, values, n, a)
+// AttentionPaged implements [device.Attentions].
+func (p *Profiler) AttentionPaged(s device.Stream, o, lse, q, k, v device.Tensor, paged device.Paged, a device.AttnShape, ws device.Buf) {
+	var keys, pairs float64
+	for _, x := range paged.Sequences {
+		keys += float64(x.Before + x.Rows)
+		pairs += float64(x.Rows) * (float64(x.Before) + float64(x.Rows+1)/2)
+	}
+	if paged.Decode { // which waits for memory
+		defer p.watch(s, "AttentionDecode", heads(a), 0, size(o, q)+keys*float64(a.PageBytes(q.DT))/device.PageRows)()
+	} else {
+		defer p.watch(s, "AttentionPrefill", heads(a), 4*pairs*float64(q.Cols), 0)()
+	}
+	p.Device.AttentionPaged(s, o, lse, q, k, v, paged, a, ws)
 }
 
 // Embed implements [device.Tokens].

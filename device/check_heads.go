@@ -52,17 +52,6 @@ func CheckAttentionGrad(dq, dk, dv, do, q, k, v, o, lse Tensor, docs Docs, a Att
 	c.docs(docs, q.Rows)
 }
 
-// CheckAttentionDecode checks the operands of AttentionDecode.
-func CheckAttentionDecode(o, q, keys, values Tensor, n int, a AttnShape) {
-	c := check{"AttentionDecode"}
-	c.attention(q, keys, values, a, keys.Rows)
-	c.tensor("o", o, q.DT, 1, q.Cols)
-	c.tensor("q", q, q.DT, 1, q.Cols)
-	if n < 1 || n > keys.Rows {
-		c.fail("%d rows of a cache of %d", n, keys.Rows)
-	}
-}
-
 // CheckEmbed checks the operands of Embed.
 func CheckEmbed(y, table, ids Tensor) {
 	c := check{"Embed"}

@@ -165,6 +165,7 @@ type Info struct {
 
 	WholeSequences bool   // LinearDW does not cut a sequence into blocks, and the DW of HeadLoss only into larger ones
 	Align          int64  // the bits of products are the same wherever matrices lie whose rows begin at multiples of it; 0: always
+	InexactDecode  bool   // decoding adds in another order than Attention, as in earlier revisions of kernels
 	Advice         string // what would make the device faster, "" if nothing
 }
 
@@ -182,6 +183,7 @@ const (
 	OpNormGrad
 	OpEmbedGrad
 	OpLayerNormGrad
+	OpAttentionPaged
 )
 
 // Shape has the sizes on which an operation's workspace depends; sizes that do not matter are zero.
@@ -197,6 +199,7 @@ type Shape struct {
 
 	Heads, KVHeads, HeadDim int
 	DocTokensMax            int // longest document, at most Seq
+	Pages                   int // for AttentionPaged: of all sequences together
 }
 
 // Device is one compute device. Methods may be called from one goroutine at a
@@ -354,9 +357,10 @@ type Attentions interface {
 	Attention(s Stream, o, lse, q, k, v Tensor, docs Docs, a AttnShape, ws Buf)
 	// AttentionGrad: dq, dk, dv from do and what the forward had. No atomics.
 	AttentionGrad(s Stream, dq, dk, dv, do, q, k, v, o, lse Tensor, docs Docs, a AttnShape, ws Buf)
-	// AttentionDecode: o [1, heads·D] of one query over the first n rows of the caches
-	// keys, values [capacity, kvHeads·D], of which row n−1 is the query's own.
-	AttentionDecode(s Stream, o, q, keys, values Tensor, n int, a AttnShape)
+	// AttentionPaged is Attention for new rows of sequences whose earlier keys and values are in pages. It first writes k
+	// and v there; zero Tensors: they are there already. o and lse have the bits that Attention gives these rows of the whole
+	// sequences, but see [Info].InexactDecode.
+	AttentionPaged(s Stream, o, lse, q, k, v Tensor, p Paged, a AttnShape, ws Buf)
 }
 
 // HeadLossArgs are the operands of HeadLoss. Rows without a target cost no time.

@@ -8,13 +8,15 @@ import (
 )
 
 // Decoder generates text, for one sequence or several at once. The answer to a sequence has the same bits whatever
-// others are answered with it. A decoder uses its model's buffers, so only one of a model may run at a time.
+// others are answered with it, and its logits are those of a forward over the whole text (see [Decoder.Exact]). A
+// decoder uses its model's buffers, so only one of a model may run at a time.
 type Decoder struct {
 	m      *Model
 	mem    arena
 	logits device.Tensor // [rows, V] F32
 	host   []float32
-	own    *KVCache // of a decoder for one sequence
+	ws     device.Buf // of AttentionPaged
+	own    *KVCache   // of a decoder for one sequence
 }
 
 // NewDecoder makes a decoder with one KV cache of up to capacity tokens, at most the model's SeqLen.
@@ -39,6 +41,11 @@ func (m *Model) NewDecoderOf(sequences int) (*Decoder, error) {
 	var err error
 	if d.logits, err = d.mem.tensor(device.KindActivations, device.F32, sequences, m.cfg.Vocab); err != nil {
 		return nil, fmt.Errorf("model: logits of %d sequences: %w", sequences, err)
+	}
+	need := m.dev.Need(device.OpAttentionPaged, device.Shape{Rows: m.rows(), Pages: sequences * device.PagesOf(m.opt.SeqLen)})
+	if d.ws, err = d.mem.bytes(device.KindWorkspace, max(need, 64)); err != nil {
+		d.Close()
+		return nil, fmt.Errorf("model: page tables of %d sequences: %w", sequences, err)
 	}
 	return d, nil
 }
@@ -67,19 +74,19 @@ func (d *Decoder) Full() bool { return d.own.Full() }
 
 // With returns a decoder for an adapter beside this decoder's model. It shares this one's memory and is not closed.
 func (d *Decoder) With(adapter *Model) *Decoder {
-	return &Decoder{m: adapter, logits: d.logits, host: d.host}
+	return &Decoder{m: adapter, logits: d.logits, host: d.host, ws: d.ws}
 }
 
 // Begin starts a sequence with its prompt and returns the logits after it, [V], valid until the next call.
 func (d *Decoder) Begin(s device.Stream, c *KVCache, ids []int32, hooks Hooks) (last []float32, err error) {
-	c.n = 0
+	c.reset()
 	err = d.Extend(s, c, ids, hooks, 1, func(logits []float32) { last = logits })
 	return last, err
 }
 
 // Scores starts a sequence with a text and passes the logits after each of its tokens to take, as [Decoder.Extend] does.
 func (d *Decoder) Scores(s device.Stream, c *KVCache, ids []int32, hooks Hooks, take func(logits []float32)) error {
-	c.n = 0
+	c.reset()
 	return d.Extend(s, c, ids, hooks, len(ids), take)
 }
 
@@ -96,15 +103,10 @@ func (d *Decoder) Extend(s device.Stream, c *KVCache, ids []int32, hooks Hooks, 
 	if err := d.m.load(s, 0, Batch{IDs: ids, CuDocs: []int32{0, int32(len(ids))}}); err != nil {
 		return err
 	}
-	prefill := d.laterChunk
-	if c.n == 0 {
-		prefill = d.firstChunk
-	}
-	x, err := prefill(s, c, hooks)
+	x, err := d.through(s, []*KVCache{c}, false, hooks)
 	if err != nil {
 		return err
 	}
-	c.n += len(ids)
 	if rows == 0 {
 		return s.Record().Wait()
 	}
@@ -118,30 +120,6 @@ func (d *Decoder) Extend(s device.Stream, c *KVCache, ids []int32, hooks Hooks, 
 		}
 	}
 	return nil
-}
-
-// firstChunk runs the model over the loaded rows and fills an empty cache. It returns the normed result of each token.
-func (d *Decoder) firstChunk(s device.Stream, c *KVCache, hooks Hooks) (device.Tensor, error) {
-	m := d.m
-	m.afterAttention = func(layer int, k, v device.Tensor) { c.fill(m.dev, s, layer, 0, k, v) }
-	err := m.forward(s, 1, m.wrapHooks(s, hooks))
-	m.afterAttention = nil
-	if err != nil {
-		return device.Tensor{}, err
-	}
-	return m.finalNorm(s), nil
-}
-
-// laterChunk is firstChunk for rows that follow those of the cache.
-func (d *Decoder) laterChunk(s device.Stream, c *KVCache, hooks Hooks) (device.Tensor, error) {
-	m, rows := d.m, d.m.now.view.n
-	for i := range rows {
-		m.now.inputs.hostPos[i] = int32(c.n + i)
-	}
-	return d.through(s, hooks, func(i int, o, q, k, v device.Tensor) {
-		c.fill(m.dev, s, i, c.n, k, v)
-		m.dev.(device.Prefixes).AttentionAfter(s, o, m.layerActs(i).rows(rows).lse, q, c.keys[i], c.values[i], c.n, m.attnShape(i))
-	})
 }
 
 // Next appends one token to each of several sequences and returns the logits after them, [sequences, V], valid until the
@@ -164,44 +142,36 @@ func (d *Decoder) Next(s device.Stream, list []*KVCache, ids []int32, hooks Hook
 	if err := m.load(s, 0, Batch{IDs: ids, CuDocs: each}); err != nil {
 		return nil, err
 	}
-	for i, c := range list {
-		m.now.inputs.hostPos[i] = int32(c.n)
-		c.n++
-	}
-	x, err := d.through(s, hooks, func(i int, o, q, k, v device.Tensor) {
-		for r, c := range list {
-			c.fill(m.dev, s, i, c.n-1, k.RowRange(r, r+1), v.RowRange(r, r+1))
-			m.dev.AttentionDecode(s, o.RowRange(r, r+1), q.RowRange(r, r+1), c.keys[i], c.values[i], c.n, m.attnShape(i))
-		}
-	})
+	x, err := d.through(s, list, true, hooks)
 	if err != nil {
 		return nil, err
 	}
 	return d.head(s, x)
 }
 
-// Aligned is the most tokens, up to n, after which a prefill can go on: 0 on a device that prefills prompts whole.
-func (d *Decoder) Aligned(n int) int {
-	if _, ok := d.m.dev.(device.Prefixes); !ok {
-		return 0
-	}
-	return n - n%device.PrefixRows
-}
+// Aligned is the most tokens, up to n, after which a prefill can go on.
+func (d *Decoder) Aligned(n int) int { return n - n%device.PageRows }
 
-// CopyPrefix makes a cache hold the first n tokens of another one of the same model, and nothing else.
-func (d *Decoder) CopyPrefix(s device.Stream, to, from *KVCache, n int) error {
-	if n > from.n || n > to.Capacity() {
-		return fmt.Errorf("model: a prefix of %d tokens from a cache of %d, with room for %d", n, from.n, to.Capacity())
-	}
-	to.copyFrom(d.m.dev, s, from, n)
-	return s.Record().Wait()
-}
+// Exact tells whether a decoded token has the bits of a prefilled one, in its logits and in the cache. Earlier revisions of
+// kernels decode in another order.
+func (d *Decoder) Exact() bool { return !d.m.dev.Info().InexactDecode }
 
-// through runs the loaded rows, whose positions are in hostPos, through the model. attend computes a layer's attention.
-func (d *Decoder) through(s device.Stream, hooks Hooks, attend func(layer int, o, q, k, v device.Tensor)) (device.Tensor, error) {
+// through runs the loaded rows through the model, and returns the normed result of each. The loaded documents continue the
+// caches of list, which get their keys and values.
+func (d *Decoder) through(s device.Stream, list []*KVCache, decode bool, hooks Hooks) (device.Tensor, error) {
 	m := d.m
 	hooks = m.wrapHooks(s, hooks)
-	b := m.now.view
+	b, paged := m.now.view, device.Paged{Decode: decode}
+	for i, c := range list {
+		positions := m.now.inputs.hostPos[b.docs.Host[i]:b.docs.Host[i+1]]
+		if err := c.Reserve(c.n + len(positions)); err != nil {
+			return device.Tensor{}, err
+		}
+		for r := range positions {
+			positions[r] = int32(c.n + r)
+		}
+		paged.Sequences = append(paged.Sequences, c.paged(len(positions)))
+	}
 	m.dev.Upload(s, b.pos.Buf, device.HostBytes(m.now.inputs.hostPos[:b.n]))
 	if err := m.embed(s, b, hooks); err != nil {
 		return device.Tensor{}, err
@@ -210,8 +180,15 @@ func (d *Decoder) through(s device.Stream, hooks Hooks, attend func(layer int, o
 		if err := hooks.NeedWeights(i+1, m.after(i)); err != nil {
 			return device.Tensor{}, err
 		}
-		m.layerForwardWith(s, b, i, m.layerActs(i).rows(b.n), residual{in: m.input(i, b.n), out: m.input(i+1, b.n)},
-			func(o, q, k, v device.Tensor) { attend(i, o, q, k, v) })
+		a := m.layerActs(i).rows(b.n)
+		paged.Offset = list[0].pool.offsets[i]
+		m.layerForwardWith(s, b, i, a, residual{in: m.input(i, b.n), out: m.input(i+1, b.n)},
+			func(o, q, k, v device.Tensor) {
+				m.dev.AttentionPaged(s, o, a.lse, q, k, v, paged, m.attnShape(i), d.ws)
+			})
+	}
+	for i, c := range list {
+		c.n += paged.Sequences[i].Rows
 	}
 	if err := hooks.NeedWeights(m.layout.norm, -1); err != nil {
 		return device.Tensor{}, err

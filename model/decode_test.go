@@ -37,8 +37,8 @@ func TestDecodingTokenByTokenGivesTheLogitsOfOneForward(t *testing.T) {
 						t.Fatal(err)
 					}
 					row := want[(at-1)*g.Config.Vocab : at*g.Config.Vocab]
-					if diff := distance(got, row); diff > logitTol {
-						t.Fatalf("after %d tokens the logits differ by %.2g of the largest", at, diff)
+					if !slices.Equal(got, row) {
+						t.Fatalf("after %d tokens the logits differ by %.2g of the largest", at, distance(got, row))
 					}
 					if at == len(ids) {
 						break
@@ -211,9 +211,6 @@ func TestWeightsInFewBitsChangeLittle(t *testing.T) {
 // A prompt whose beginning another sequence has read gets the logits and the caches that it has alone.
 func TestAPromptThatBeginsLikeAnotherHasTheSameBits(t *testing.T) {
 	eachPath(t, func(t *testing.T, dev device.Device) {
-		if _, ok := dev.(device.Prefixes); !ok {
-			t.Skip("the device reads every prompt whole")
-		}
 		for _, name := range []string{"llama-tied-gqa", "gpt2-erf-untied", "mistral-window"} {
 			for _, dt := range []device.DType{device.F32, device.BF16} {
 				likeAnother(t, dev, name, dt)
@@ -241,8 +238,9 @@ func likeAnother(t *testing.T, dev device.Device, name string, dt device.DType) 
 	}
 	defer d.Close()
 	var caches [3]*model.KVCache
+	pool := m.NewKVPool()
 	for i := range caches {
-		if caches[i], err = m.NewKVCache(256); err != nil {
+		if caches[i], err = pool.NewCache(256); err != nil {
 			t.Fatal(err)
 		}
 		defer caches[i].Close()
@@ -256,13 +254,10 @@ func likeAnother(t *testing.T, dev device.Device, name string, dt device.DType) 
 	}
 	begin := func(cache *model.KVCache, ids []int32, known int) []float32 {
 		var logits []float32
-		var err error
-		if known > 0 {
-			err = d.CopyPrefix(s, cache, caches[0], known)
+		for i := range known / device.PageRows {
+			cache.Share(i, caches[0].Page(i))
 		}
-		if err == nil {
-			err = d.Extend(s, cache, ids[known:], eval.Resident{}, 1, func(last []float32) { logits = slices.Clone(last) })
-		}
+		err := d.Extend(s, cache, ids[known:], eval.Resident{}, 1, func(last []float32) { logits = slices.Clone(last) })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -279,5 +274,8 @@ func likeAnother(t *testing.T, dev device.Device, name string, dt device.DType) 
 	want := begin(caches[1], second, 0)
 	if got := begin(caches[2], second, d.Aligned(common+5)); !slices.Equal(got, want) {
 		t.Errorf("%s, %v: other logits than when the whole prompt is read", name, dt)
+	}
+	if caches[0].Close(); pool.Pages() != 8 {
+		t.Errorf("%d pages for two caches of four", pool.Pages())
 	}
 }

@@ -6,64 +6,138 @@ import (
 	"github.com/skein-ml/skein/device"
 )
 
-// KVCache holds each layer's keys and values for one sequence, so that a [Decoder] computes one row for a new token.
+// KVPool allocates the pages of a model's KV caches. A page has the keys and values of [device.PageRows] tokens for all
+// layers. It is allocated when a cache needs it, and freed when its last holder lets it go.
+type KVPool struct {
+	dev       device.Device
+	offsets   []int64 // by layer: where its keys and values are in a page
+	pageBytes int64
+	pages     int // that are allocated
+	seqLen    int
+}
+
+// NewKVPool makes a pool for the model and the adapters beside it. It has no memory but that of its pages.
+func (m *Model) NewKVPool() *KVPool {
+	p := &KVPool{dev: m.dev, offsets: make([]int64, m.cfg.Layers), seqLen: m.opt.SeqLen}
+	for i := range p.offsets {
+		p.offsets[i] = p.pageBytes
+		p.pageBytes += m.attnShape(i).PageBytes(m.opt.DType)
+	}
+	p.pageBytes = max(p.pageBytes, 1)
+	return p
+}
+
+// PageBytes is the memory of one page.
+func (p *KVPool) PageBytes() int64 { return p.pageBytes }
+
+// Pages is the number of pages that are allocated.
+func (p *KVPool) Pages() int { return p.pages }
+
+// FreeBytes is the memory that the device has left; ok is false if it does not know.
+func (p *KVPool) FreeBytes() (n int64, ok bool) {
+	info := p.dev.Info()
+	n = info.MemoryBytes
+	for _, k := range device.Kinds() {
+		if k != device.KindFiles && (k != device.KindOffloaded || !info.Offloads) {
+			n -= info.Allocated[k]
+		}
+	}
+	return n, info.MemoryBytes > 0
+}
+
+// KVPage is a page of a [KVPool]. Once it is full nothing writes to it, so caches with the same beginning can share it.
+type KVPage struct {
+	pool    *KVPool
+	buf     device.Buf
+	holders int
+}
+
+// Hold keeps the page allocated until [KVPage.Release] is called.
+func (p *KVPage) Hold() *KVPage {
+	p.holders++
+	return p
+}
+
+// Release frees the page unless it has other holders.
+func (p *KVPage) Release() {
+	if p.holders--; p.holders == 0 {
+		p.pool.dev.Free(p.buf)
+		p.pool.pages--
+	}
+}
+
+// KVCache holds the keys and values of one sequence, so that a [Decoder] computes one row for a new token.
 type KVCache struct {
-	mem          arena
-	keys, values []device.Tensor // per layer [capacity, K]
-	n            int             // tokens in the cache
+	pool     *KVPool
+	pages    []*KVPage
+	bufs     []device.Buf // of pages
+	n        int          // tokens in the cache
+	capacity int
 }
 
-// NewKVCache allocates caches for up to capacity tokens, at most the model's SeqLen.
-func (m *Model) NewKVCache(capacity int) (*KVCache, error) {
-	if capacity < 1 || capacity > m.opt.SeqLen {
-		return nil, fmt.Errorf("model: a KV cache of %d tokens, the model was built for %d", capacity, m.opt.SeqLen)
+// NewKVCache makes a cache with a pool of its own, see [KVPool.NewCache].
+func (m *Model) NewKVCache(capacity int) (*KVCache, error) { return m.NewKVPool().NewCache(capacity) }
+
+// NewCache makes an empty cache for up to capacity tokens, at most the model's SeqLen. It takes pages as it grows.
+func (p *KVPool) NewCache(capacity int) (*KVCache, error) {
+	if capacity < 1 || capacity > p.seqLen {
+		return nil, fmt.Errorf("model: a KV cache of %d tokens, the model was built for %d", capacity, p.seqLen)
 	}
-	c := &KVCache{mem: arena{dev: m.dev}, keys: make([]device.Tensor, m.cfg.Layers), values: make([]device.Tensor, m.cfg.Layers)}
-	var list []tensorSpec
-	for i := range m.cfg.Layers {
-		kv := m.cfg.KVHeads * m.cfg.HeadDim
-		list = append(list, tensorSpec{&c.keys[i], m.opt.DType, capacity, kv}, tensorSpec{&c.values[i], m.opt.DType, capacity, kv})
-	}
-	if err := c.mem.tensors(device.KindActivations, list); err != nil {
-		c.Close()
-		return nil, fmt.Errorf("model: caches for %d tokens: %w", capacity, err)
-	}
-	return c, nil
+	return &KVCache{pool: p, capacity: capacity}, nil
 }
 
-// Close frees the caches.
-func (c *KVCache) Close() { c.mem.free() }
+// Close releases the cache's pages.
+func (c *KVCache) Close() { c.reset() }
 
-// Tokens is the number of tokens in the caches.
+// reset makes the cache empty.
+func (c *KVCache) reset() {
+	for _, p := range c.pages {
+		p.Release()
+	}
+	c.pages, c.bufs, c.n = nil, nil, 0
+}
+
+// Tokens is the number of tokens in the cache.
 func (c *KVCache) Tokens() int { return c.n }
 
-// Full tells whether the caches have no room for another token.
-func (c *KVCache) Full() bool { return c.n == c.Capacity() }
+// Full tells whether the cache has no room for another token.
+func (c *KVCache) Full() bool { return c.n == c.capacity }
 
-// Capacity is the number of tokens for which the caches have room.
-func (c *KVCache) Capacity() int { return c.keys[0].Rows }
+// Capacity is the most tokens that the cache takes.
+func (c *KVCache) Capacity() int { return c.capacity }
 
-// Bytes is the memory of the caches.
-func (c *KVCache) Bytes() (n int64) {
-	for _, b := range c.mem.bufs {
-		n += b.Bytes()
+// Missing is the number of pages that the cache lacks to hold so many tokens.
+func (c *KVCache) Missing(tokens int) int { return max(0, device.PagesOf(tokens)-len(c.pages)) }
+
+// Reserve allocates the pages for so many tokens. A decoder does that itself, but fails a whole batch if it cannot.
+func (c *KVCache) Reserve(tokens int) error {
+	for range c.Missing(tokens) {
+		buf, err := c.pool.dev.Alloc(c.pool.pageBytes, device.KindActivations)
+		if err != nil {
+			return fmt.Errorf("model: a KV cache of %d tokens: %w", tokens, err)
+		}
+		c.pool.pages++
+		c.pages, c.bufs = append(c.pages, &KVPage{pool: c.pool, buf: buf, holders: 1}), append(c.bufs, buf)
 	}
-	return n
+	return nil
 }
 
-// copyFrom takes over the first n tokens of another cache of the same model.
-func (c *KVCache) copyFrom(dev device.Device, s device.Stream, from *KVCache, n int) {
-	for i := range c.keys {
-		dev.Copy(s, c.keys[i].RowRange(0, n).Buf, from.keys[i].RowRange(0, n).Buf)
-		dev.Copy(s, c.values[i].RowRange(0, n).Buf, from.values[i].RowRange(0, n).Buf)
+// Page returns the page with the tokens from i·[device.PageRows] on.
+func (c *KVCache) Page(i int) *KVPage { return c.pages[i] }
+
+// Share makes a full page of the same pool the cache's page i, without a copy. It follows the cache's last page, which is
+// full too, or replaces a page with the same content.
+func (c *KVCache) Share(i int, p *KVPage) {
+	p.Hold()
+	if i == len(c.pages) {
+		c.pages, c.bufs, c.n = append(c.pages, p), append(c.bufs, p.buf), c.n+device.PageRows
+		return
 	}
-	c.n = n
+	c.pages[i].Release()
+	c.pages[i], c.bufs[i] = p, p.buf
 }
 
-// fill copies rows of k and v into a layer's caches from row at.
-func (c *KVCache) fill(dev device.Device, s device.Stream, layer, at int, k, v device.Tensor) {
-	for r := range k.Rows {
-		dev.Copy(s, c.keys[layer].RowRange(at+r, at+r+1).Buf, k.RowRange(r, r+1).Buf)
-		dev.Copy(s, c.values[layer].RowRange(at+r, at+r+1).Buf, v.RowRange(r, r+1).Buf)
-	}
+// paged describes the cache to the device, for so many new tokens.
+func (c *KVCache) paged(rows int) device.PagedSequence {
+	return device.PagedSequence{Before: c.n, Rows: rows, Pages: c.bufs[:device.PagesOf(c.n+rows)]}
 }

@@ -111,7 +111,7 @@ type Model struct {
 	masks    device.Dropouts // of the device; nil: no dropout
 	training bool            // whether the current run is one with dropout, if the model has any
 
-	afterAttention func(layer int, k, v device.Tensor) // a decoder fills its caches with it; nil in other runs
+	afterAttention func(layer int, k, v device.Tensor) // [Context] reads keys and values with it; nil in other runs
 }
 
 // New allocates a model. Its weights are undefined until each bucket's flat weights have been filled and

@@ -25,7 +25,24 @@ type metrics struct {
 // finishAbort is the reason for a request whose client has left.
 const finishAbort engine.Finish = "abort"
 
-func newMetrics(all *prometheus.Registry, m *servedModel, batch int) *metrics {
+// kvCacheMetrics registers what is known of the pages. vLLM has no names for their bytes.
+func kvCacheMetrics(all, vllm prometheus.Registerer, m *servedModel) {
+	vllm.MustRegister(
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "kv_cache_usage_perc", Help: "Share of the KV cache that running requests hold; 1 is full."},
+			func() float64 { s := m.engine.Stats(); return float64(s.KVBytes) / float64(s.KVBytesMax) }),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "num_preemptions_total", Help: "Times that a request gave up its pages of the KV cache for an earlier one."},
+			func() float64 { return float64(m.engine.Stats().Preemptions) }))
+	for state, of := range map[string]func(engine.Stats) int64{
+		"running": func(s engine.Stats) int64 { return s.KVBytes },
+		"cached":  func(s engine.Stats) int64 { return s.PrefixBytes },
+		"free":    func(s engine.Stats) int64 { return s.KVBytesMax - s.KVBytes - s.PrefixBytes },
+	} {
+		all.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "skein_serve_kv_cache_bytes", Help: "The KV cache: held by running requests, kept as prefixes, and not allocated.",
+			ConstLabels: prometheus.Labels{"model_name": m.Name, "state": state}}, func() float64 { return float64(of(m.engine.Stats())) }))
+	}
+}
+
+func newMetrics(all *prometheus.Registry, m *servedModel) *metrics {
 	reg := prometheus.WrapRegistererWithPrefix("vllm:", prometheus.WrapRegistererWith(prometheus.Labels{"model_name": m.Name, "engine": "0"}, all))
 	gauge := func(name, help string, of func(engine.Stats) float64) {
 		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return of(m.engine.Stats()) }))
@@ -41,9 +58,8 @@ func newMetrics(all *prometheus.Registry, m *servedModel, batch int) *metrics {
 		return h
 	}
 	gauge("num_requests_running", "Requests in the batch.", func(s engine.Stats) float64 { return float64(s.Running) })
-	gauge("num_requests_waiting", "Requests in the queue.", func(s engine.Stats) float64 { return float64(s.Waiting) })
-	gauge("kv_cache_usage_perc", "Tokens in KV caches, as a share of --at-once times --context; 1 is full.",
-		func(s engine.Stats) float64 { return float64(s.CacheTokens) / float64(batch*m.SeqLen) })
+	gauge("num_requests_waiting", "Requests that wait for a place in the batch, or for pages of the KV cache.", func(s engine.Stats) float64 { return float64(s.Waiting) })
+	kvCacheMetrics(all, reg, m)
 	seconds := []float64{0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 20, 40, 80, 160, 640}
 	tokens := []float64{1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10000, 20000, 50000, 100000}
 	x := &metrics{

@@ -58,8 +58,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("--context is %d; it must be at least 8", c.Context)
 	case c.Engine.Batch < 1 || c.Engine.Batch > QueueMax:
 		return fmt.Errorf("--at-once is %d; give 1 to %d", c.Engine.Batch, QueueMax)
-	case c.Engine.PrefillChunk != 0 && c.Engine.PrefillChunk < device.PrefixRows:
-		return fmt.Errorf("--prefill-chunk is %d; give at least %d, or 0 for whole prompts", c.Engine.PrefillChunk, device.PrefixRows)
+	case c.Engine.PrefillChunk != 0 && c.Engine.PrefillChunk < device.PageRows:
+		return fmt.Errorf("--prefill-chunk is %d; give at least %d, or 0 for whole prompts", c.Engine.PrefillChunk, device.PageRows)
 	case c.ShutdownTimeout < 0:
 		return fmt.Errorf("--shutdown-timeout is %v; give a time such as 25s, or 0 to end answers at once", c.ShutdownTimeout)
 	case len(c.Adapters) > 0 && len(c.Models) != 1:

@@ -107,7 +107,7 @@ func (s *Server) start(ctx context.Context, m *servedModel) (err error) {
 	if m.engine, err = m.NewEngine(s.Engine); err != nil {
 		return err
 	}
-	m.constraints, m.metrics = newConstraintCache(m.Language), newMetrics(s.registry, m, s.Engine.Batch)
+	m.constraints, m.metrics = newConstraintCache(m.Language), newMetrics(s.registry, m)
 	for _, x := range s.models {
 		if x.Parent == m.Name {
 			x.over(m)

@@ -43,7 +43,7 @@ func TestGPUsWithOtherLibrariesWorkTogether(t *testing.T) {
 		r.worker(name)
 	}
 	r.joined(2)
-	if nodes := r.must("nodes"); !strings.Contains(nodes, "cuda-sm90x2-lt13.1 r2, cuda-sm90 r2") || !strings.Contains(nodes, "cuda-sm90x2-lt13.4.1 r2") {
+	if nodes := r.must("nodes"); !strings.Contains(nodes, "cuda-sm90x2-lt13.1 r3, cuda-sm90 r3") || !strings.Contains(nodes, "cuda-sm90x2-lt13.4.1 r3") {
 		t.Errorf("the workers are\n%s", nodes)
 	}
 	id := r.submit("cluster.workers.min=2")
@@ -69,9 +69,9 @@ func TestTheDoctorSaysWhatMultipliesOnTheGPU(t *testing.T) {
 			}
 		}
 	}
-	says("own kernels", "cuda-sm90 r2,")
+	says("own kernels", "cuda-sm90 r3,")
 	withLibrary(t)
-	says("cuBLASLt 13.1 from "+os.Getenv(cuda.DriverVariable), "cuda-sm90x2-lt13.1 r2 or cuda-sm90 r2")
+	says("cuBLASLt 13.1 from "+os.Getenv(cuda.DriverVariable), "cuda-sm90x2-lt13.1 r3 or cuda-sm90 r3")
 	t.Setenv("EMU_LT_STATUS", "15")
 	says("cannot use this GPU (cuBLASLt: CUBLAS_STATUS_NOT_SUPPORTED)")
 	t.Setenv(cuda.LibraryVariable, job.Path("libcublasLt.so.13"))

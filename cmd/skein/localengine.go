@@ -68,7 +68,7 @@ func kernelsOf(job *jobspec.Job) string {
 			}
 		}
 		for _, p := range cpu.EarlierPaths() {
-			if p.Class == begun && p.Available && (want == jobspec.Auto || want == p.Name) {
+			if p.Class == begun && p.Available && (want == jobspec.Auto || want == p.Name || want == "high" && p.High) {
 				return begun
 			}
 		}

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,13 +20,13 @@ import (
 
 // serveFlags are the flags of skein serve that are not a field of its configuration as they stand.
 type serveFlags struct {
-	adapters     []string
-	promptCache  string
-	quiet        bool
-	precision    string
-	weights      string // see weightsFlag
-	numericClass string
-	threads      int
+	adapters             []string
+	kvCache, promptCache string
+	quiet                bool
+	precision            string
+	weights              string // see weightsFlag
+	numericClass         string
+	threads              int
 }
 
 func newServe(std streams) *cobra.Command {
@@ -74,6 +76,7 @@ machine is answered, unless there is a key in ` + serve.KeyVariable + ` or a fil
 	f.IntVar(&cfg.Context, "context", 0, "most tokens of prompt plus answer; 0 is the model's context length, at most 4096")
 	f.IntVar(&cfg.Engine.Batch, "at-once", 16, "most concurrent sequences per model; further requests wait")
 	f.IntVar(&cfg.Engine.PrefillChunk, "prefill-chunk", 256, "tokens of a prompt that are prefilled between two tokens of running answers; 0 is every prompt whole")
+	f.StringVar(&flags.kvCache, "kv-cache", "0", "most memory for each model's keys and values, with the prefix cache; requests wait when it is full; 0 is nine tenths of the free memory")
 	f.StringVar(&flags.promptCache, "prompt-cache", "512MiB", "size of each model's prefix cache; 0 turns it off")
 	f.StringVar(&cfg.KeyFile, "api-keys", "", "JSON file of named keys with their models and rate limits; it is read again when it changes")
 	f.StringVar(&cfg.TLSCert, "tls-cert", "", "certificate, a PEM file")
@@ -91,7 +94,10 @@ func (f *serveFlags) complete(cfg *serve.Config, models []string) (err error) {
 	if cfg.Adapters, err = parseAdapters(f.adapters); err != nil {
 		return err
 	}
-	var cache jobspec.ByteSize
+	var cache, kv jobspec.ByteSize
+	if err := kv.UnmarshalText([]byte(f.kvCache)); err != nil || kv < 0 {
+		return usageError{fmt.Errorf("--kv-cache is %q; give a size such as 4GiB, or 0 for what is free", f.kvCache)}
+	}
 	if err := cache.UnmarshalText([]byte(f.promptCache)); err != nil || cache < 0 {
 		return usageError{fmt.Errorf("--prompt-cache is %q; give a size such as 512MiB, or 0 for none", f.promptCache)}
 	}
@@ -108,6 +114,7 @@ func (f *serveFlags) complete(cfg *serve.Config, models []string) (err error) {
 	precision := jobspec.Precision(f.precision)
 	cfg.Key, cfg.Precision = os.Getenv(serve.KeyVariable), dtype(precision)
 	cfg.Engine.Queue, cfg.Engine.PrefixCacheBytes = serve.QueueMax, int64(cache)
+	cfg.Engine.KVCacheBytes = cmp.Or(int64(kv), math.MaxInt64)
 	if err := cfg.Validate(); err != nil {
 		return usageError{err}
 	}

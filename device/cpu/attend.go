@@ -57,8 +57,9 @@ func attendTile(a *kernel.Attention, t kernel.Tile, dt device.DType, s *tileScra
 	}
 	for lo := tileOf(keysOf(t.Lo, t.Doc, a.Window), t.Doc); lo < t.Hi; lo += kernel.TileRows {
 		hi := min(lo+kernel.TileRows, t.End)
-		rowsOf(s.x[:], a.K, dt, a.LdK, lo, hi, kvHead, dim)
-		rowsOf(s.y[:], a.V, dt, a.LdV, lo, hi, kvHead, dim)
+		from := a.KeysAt(lo, kvHead, int(dt.Size()))
+		rowsOf(s.x[:], from.K, dt, from.LdK, lo, hi, kvHead, dim)
+		rowsOf(s.y[:], from.V, dt, from.LdV, lo, hi, kvHead, dim)
 		for i := t.Lo; i < t.Hi; i++ {
 			q := s.own[0][:dim]
 			at(a.Q, dt, i*a.LdQ+t.Head*dim, dim).load(q)
@@ -219,15 +220,4 @@ func (s *tileScratch) gradKey(a *kernel.AttentionGrad, p kernel.Pair, dt device.
 	row := (j - p.KeyLo) * dim
 	axpy(s.sum[2*p.Slot][row:][:dim], a.Scale, dk)
 	axpy(s.sum[2*p.Slot+1][row:][:dim], 1, dv)
-}
-
-// attentionDecode computes the attention of one query over a cache, with the same bits as attention for the last of
-// N rows.
-func attentionDecode(dt device.DType) func(a *kernel.AttentionDecode, head int, scratch unsafe.Pointer) {
-	return func(a *kernel.AttentionDecode, head int, scratch unsafe.Pointer) {
-		last := a.N - 1
-		one := kernel.Attention{O: a.O, Q: a.Q, K: a.Keys, V: a.Values, // LdO and LdQ are 0, so every row is row 0
-			LdK: a.LdK, LdV: a.LdV, Heads: a.Heads, KVHeads: a.KVHeads, HeadDim: a.HeadDim, Window: a.Window, Scale: a.Scale, Cap: a.Cap}
-		attendTile(&one, kernel.Tile{Doc: 0, End: a.N, Lo: last, Hi: a.N, Head: head}, dt, (*tileScratch)(scratch))
-	}
 }

@@ -226,25 +226,3 @@ func (d *Device) AttentionGrad(s device.Stream, dq, dk, dv, do, q, k, v, o, lse 
 	d.jobs.grad.turns = i32s(unsafe.Pointer(&mem[turnsAt]), a.Heads*q.Rows)
 	d.jobs.grad.run(d, d.kernels.AttentionGrad[q.DT], docs.Host)
 }
-
-// decode is the task of AttentionDecode. A piece is a head.
-type decode struct {
-	a kernel.AttentionDecode
-	f func(a *kernel.AttentionDecode, head int, scratch unsafe.Pointer)
-	d *Device
-}
-
-func (t *decode) Piece(i, worker int) { t.f(&t.a, i, t.d.scratchOf(worker)) }
-
-// AttentionDecode computes the attention of one query over a cache.
-func (d *Device) AttentionDecode(s device.Stream, o, q, keys, values device.Tensor, n int, a device.AttnShape) {
-	device.CheckAttentionDecode(o, q, keys, values, n, a)
-	checkAttention(a)
-	args := kernel.AttentionDecode{O: d.ptr(o), Q: d.ptr(q), Keys: d.ptr(keys), Values: d.ptr(values), N: n,
-		LdK: keys.Ld, LdV: values.Ld, Heads: a.Heads, KVHeads: a.KVHeads, HeadDim: a.HeadDim, Window: a.Window, Scale: a.Scale, Cap: a.Cap}
-	if st := d.begin(s); st != nil {
-		defer st.end()
-		d.jobs.decode = decode{args, d.kernels.AttentionDecode[q.DT], d}
-		d.pool.Run(a.Heads, &d.jobs.decode)
-	}
-}

@@ -1,6 +1,7 @@
 package cpu_test
 
 import (
+	"cmp"
 	"testing"
 
 	"github.com/skein-ml/skein/device/devicetest"
@@ -9,6 +10,12 @@ import (
 // digests are the hashes of each numeric class's results for fixed data. A class never changes its bits. A change
 // that needs another hash has to raise the revision in path.go, and add a line here.
 var digests = map[string]string{
+	"avx2 r3":             "e56599e46638fd9c93b19303",
+	"avx512 r3":           "e56599e46638fd9c93b19303",
+	"avx512-bf16 r4":      "d27aa544210eeca196bcf879",
+	"avx512-bf16-high r3": "36ca23c31c35aaa7feb785f2",
+	"amx-bf16-high r3":    "6577e40144abefcc3c252e32",
+	"amx-bf16 r5":         "b108bdba70d227bac3d71d9b",
 	"generic r1":          "ad73fe93e76de6445671ee8b",
 	"avx2 r2":             "4da537c116849105de9f3b1b",
 	"avx512 r2":           "4da537c116849105de9f3b1b",
@@ -36,6 +43,12 @@ var plainDigests = map[string]string{
 
 // familyDigests are hashes for operations that only some families need.
 var familyDigests = map[string]string{
+	"avx2 r3":             "c2d39aaa261ab6d27255df49",
+	"avx512 r3":           "c2d39aaa261ab6d27255df49",
+	"avx512-bf16 r4":      "30d93797d3f9170fd19d479f",
+	"avx512-bf16-high r3": "16cdf4834aca70aefc4f48a7",
+	"amx-bf16-high r3":    "2b3b52b39cdc6cc3d4a510b4",
+	"amx-bf16 r5":         "e036768a901a249fe8963907",
 	"amx-bf16 r2":         "d61d19a5fd1561d6c257228c",
 	"amx-bf16 r3":         "cb6b0140e6fcf0a9f8e12d02",
 	"amx-bf16 r4":         "cb6b0140e6fcf0a9f8e12d02",
@@ -72,6 +85,23 @@ var thinDigests = map[string]string{
 	"amx-bf16 r4":         "ade126cfedad771a6e59a26e",
 }
 
+// trainsAs names, for revisions that changed nothing but decoding, the one before. Hashes without decoding stand under that one.
+var trainsAs = map[string]string{
+	"avx2 r3":             "avx2 r2",
+	"avx512 r3":           "avx512 r2",
+	"avx512-bf16 r4":      "avx512-bf16 r3",
+	"avx512-bf16-high r3": "avx512-bf16-high r2",
+	"amx-bf16-high r3":    "amx-bf16-high r2",
+	"amx-bf16 r5":         "amx-bf16 r4",
+}
+
+// A coordinator refuses a worker that offers more.
+func TestThereAreAtMostSixteenClasses(t *testing.T) {
+	if n := len(allClasses()); n > 16 {
+		t.Errorf("%d classes: drop the oldest revision", n)
+	}
+}
+
 func TestAClassKeepsItsBits(t *testing.T) {
 	for _, p := range allClasses() {
 		t.Run(p.Class, func(t *testing.T) {
@@ -86,14 +116,15 @@ func TestAClassKeepsItsBits(t *testing.T) {
 			if got := devicetest.FamilyDigest(t, d); got != familyDigests[p.Class] {
 				t.Errorf("class %q has digest %s for single families, want %s", p.Class, got, familyDigests[p.Class])
 			}
-			if got := devicetest.ExpertDigest(t, d); got != expertDigests[p.Class] {
-				t.Errorf("class %q has digest %s for experts, want %s", p.Class, got, expertDigests[p.Class])
+			training := cmp.Or(trainsAs[p.Class], p.Class)
+			if got := devicetest.ExpertDigest(t, d); got != expertDigests[training] {
+				t.Errorf("class %q has digest %s for experts, want %s", p.Class, got, expertDigests[training])
 			}
-			if got := devicetest.ThinDigest(t, d); got != thinDigests[p.Class] {
-				t.Errorf("class %q has digest %s for adapters, want %s", p.Class, got, thinDigests[p.Class])
+			if got := devicetest.ThinDigest(t, d); got != thinDigests[training] {
+				t.Errorf("class %q has digest %s for adapters, want %s", p.Class, got, thinDigests[training])
 			}
-			if got := devicetest.PlainDigest(t, d); got != plainDigests[p.Class] {
-				t.Errorf("class %q has digest %s for plain layers, want %s", p.Class, got, plainDigests[p.Class])
+			if got := devicetest.PlainDigest(t, d); got != plainDigests[training] {
+				t.Errorf("class %q has digest %s for plain layers, want %s", p.Class, got, plainDigests[training])
 			}
 		})
 	}

@@ -60,7 +60,6 @@ type Device struct {
 var (
 	_ device.Device          = (*Device)(nil)
 	_ device.HostAddressable = (*Device)(nil)
-	_ device.Prefixes        = (*Device)(nil)
 	_ device.Discards        = (*Device)(nil)
 	_ device.Files           = (*Device)(nil)
 )
@@ -110,7 +109,7 @@ func (d *Device) Info() device.Info {
 		MemoryBytes: d.limit,
 		Peak:        d.peak,
 	}
-	info.Allocated = d.allocated
+	info.Allocated, info.InexactDecode = d.allocated, d.path.inexactDecode
 	for dt := range info.PackedCopies {
 		info.PackedCopies[dt] = d.packedCopies(device.DType(dt))
 	}

@@ -32,9 +32,10 @@ func TestTheAMXPathConformsUnderEmulation(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for run, pass := range map[string]string{
-		emulated:                        "--- PASS: TestEveryPathConforms/amx-bf16/Operations/HeadLoss",
-		emulatedHigh:                    "--- PASS: TestEveryPathConforms/amx-bf16-high/Values/f32/ProductsPropagate",
-		`^TestAClassKeepsItsBits$/^amx`: "--- PASS: TestAClassKeepsItsBits/amx-bf16-high",
+		emulated: "--- PASS: TestEveryPathConforms/amx-bf16/Operations/HeadLoss",
+		`^TestEveryPathConforms$/^amx-bf16$/^Invariance$/^bf16$/^Paged$`: "--- PASS: TestEveryPathConforms/amx-bf16/Invariance/bf16/Paged",
+		emulatedHigh: "--- PASS: TestEveryPathConforms/amx-bf16-high/Values/f32/ProductsPropagate",
+		`^TestAClassKeepsItsBits$/^amx-bf16(_r[235]|-high_r3)`: "--- PASS: TestAClassKeepsItsBits/amx-bf16-high",
 	} {
 		out, err := exec.Command(bin, os.Args[0], "-test.v", "-test.run", run).CombinedOutput()
 		if strings.Contains(string(out), "ptrace") {

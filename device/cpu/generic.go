@@ -28,10 +28,10 @@ func genericTable() kernel.Table {
 		Cast:  [2]func(dst, src unsafe.Pointer, n int){f: castElements(f), b: castElements(b)},
 		Scale: [2]func(dst, a, b unsafe.Pointer, n int, factor float32){f: scaleF32, b: scaleBF16},
 
-		Attention:       [2]func(*kernel.Attention, kernel.Tile, unsafe.Pointer){f: attention(f), b: attention(b)},
-		AttentionDelta:  [2]func(*kernel.AttentionGrad, int, int){f: attentionDelta(f), b: attentionDelta(b)},
-		AttentionGrad:   [2]func(*kernel.AttentionGrad, kernel.Pair, unsafe.Pointer){f: attentionGrad(f), b: attentionGrad(b)},
-		AttentionDecode: [2]func(*kernel.AttentionDecode, int, unsafe.Pointer){f: attentionDecode(f), b: attentionDecode(b)},
+		Attention:      [2]func(*kernel.Attention, kernel.Tile, unsafe.Pointer){f: attention(f), b: attention(b)},
+		AttentionDelta: [2]func(*kernel.AttentionGrad, int, int){f: attentionDelta(f), b: attentionDelta(b)},
+		AttentionGrad:  [2]func(*kernel.AttentionGrad, kernel.Pair, unsafe.Pointer){f: attentionGrad(f), b: attentionGrad(b)},
+		AttentionRow:   [2]func(*kernel.Attention, kernel.Tile, unsafe.Pointer){f: attention(f), b: attention(b)},
 
 		CodeRows:     [2]func(*kernel.CodeRows, int, int){f: codeRows(f), b: codeRows(b)},
 		CodedProduct: codedProduct,

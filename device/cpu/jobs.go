@@ -36,8 +36,7 @@ type jobs struct {
 	attention attend
 	grad      attendGrad
 	delta     ranges[kernel.AttentionGrad]
-	decode    decode
-	after     attendAfter
+	paged     attendPaged
 
 	route     route
 	routeGrad routeGrad

@@ -23,25 +23,27 @@ type path struct {
 	rate     func(native.Rates) float64
 	high     bool // f32 products are computed as three of bf16; such a path is used only if the user asks for it
 	build    func() (kernel.Table, kernel.Products, error)
+
+	inexactDecode bool // see [device.Info]
 }
 
 // paths are in order of preference, unless measurements on the machine show another order. The last path runs on
 // every machine.
 var paths = []path{
 	{
-		name: "amx-bf16", revision: 4, missing: missingAMX, behind: emulatedTiles, build: withNative("amx-bf16"),
+		name: "amx-bf16", revision: 5, missing: missingAMX, behind: emulatedTiles, build: withNative("amx-bf16"),
 		rate: func(r native.Rates) float64 { return r.AMXBF16 },
 	},
 	{
-		name: "avx512-bf16", revision: 3, missing: missingPairs, behind: slowPairs, build: withNative("avx512-bf16"),
+		name: "avx512-bf16", revision: 4, missing: missingPairs, behind: slowPairs, build: withNative("avx512-bf16"),
 		rate: func(r native.Rates) float64 { return r.AVX512BF16 },
 	},
 	{
-		name: "avx512", revision: 2, missing: missingAVX512, build: withNative("avx512"),
+		name: "avx512", revision: 3, missing: missingAVX512, build: withNative("avx512"),
 		rate: func(r native.Rates) float64 { return r.AVX512 },
 	},
 	{
-		name: "avx2", revision: 2, missing: missingAVX2, build: withNative("avx2"),
+		name: "avx2", revision: 3, missing: missingAVX2, build: withNative("avx2"),
 		rate: func(r native.Rates) float64 { return r.AVX2 },
 	},
 	{name: "generic", revision: 1, missing: func() string { return "" }, build: generic},
@@ -50,12 +52,12 @@ var paths = []path{
 // highPaths are the paths of precision high.
 var highPaths = []path{
 	{
-		name: "amx-bf16" + gemm.HighSuffix, revision: 2, missing: missingAMX, high: true, build: withNative("amx-bf16" + gemm.HighSuffix),
+		name: "amx-bf16" + gemm.HighSuffix, revision: 3, missing: missingAMX, high: true, build: withNative("amx-bf16" + gemm.HighSuffix),
 		behind: func() string { return slowHigh(native.Probe().AMXBF16) },
 		rate:   func(r native.Rates) float64 { return r.AMXBF16 / 3 },
 	},
 	{
-		name: "avx512-bf16" + gemm.HighSuffix, revision: 2, missing: missingPairs, high: true, build: withNative("avx512-bf16" + gemm.HighSuffix),
+		name: "avx512-bf16" + gemm.HighSuffix, revision: 3, missing: missingPairs, high: true, build: withNative("avx512-bf16" + gemm.HighSuffix),
 		behind: func() string { return slowHigh(native.Probe().AVX512BF16) },
 		rate:   func(r native.Rates) float64 { return r.AVX512BF16 / 3 },
 	},
@@ -64,8 +66,21 @@ var highPaths = []path{
 // earlier are revisions before the ones above. They serve jobs that were begun with them, and are chosen only by their
 // class.
 var earlier = []path{
-	{name: "amx-bf16", revision: 3, missing: missingAMX, build: joined(gemm.RoundingTiles, "amx-bf16")}, // thin products are rounded before they are added
-	{name: "amx-bf16", revision: 2, missing: missingAMX, build: joined(gemm.RoundingTiles, "avx512")},   // and attention multiplies in fp32
+	earlierPath("amx-bf16", 4, missingAMX, "amx-bf16", "amx-bf16"),
+	earlierPath("amx-bf16", 3, missingAMX, gemm.RoundingTiles, "amx-bf16"), // thin products are rounded before they are added
+	earlierPath("amx-bf16", 2, missingAMX, gemm.RoundingTiles, "avx512"),   // and attention multiplies in fp32
+	earlierPath("avx512-bf16", 3, missingPairs, "avx512-bf16", "avx512-bf16"),
+	earlierPath("avx512", 2, missingAVX512, "avx512", "avx512"),
+	earlierPath("avx2", 2, missingAVX2, "avx2", "avx2"),
+	earlierPath("amx-bf16"+gemm.HighSuffix, 2, missingAMX, "amx-bf16"+gemm.HighSuffix, "avx512"),
+	earlierPath("avx512-bf16"+gemm.HighSuffix, 2, missingPairs, "avx512-bf16"+gemm.HighSuffix, "avx512"),
+}
+
+// earlierPath is a revision with the products of one path and the other operations of another. In all of them, decoding adds
+// in another order than attention over a whole sequence.
+func earlierPath(name string, revision int, missing func() string, products, table string) path {
+	return path{name: name, revision: revision, missing: missing, high: strings.HasSuffix(name, gemm.HighSuffix), inexactDecode: true,
+		build: joined(products, table, native.WithEarlierDecode)}
 }
 
 func missingAVX2() string {
@@ -126,16 +141,18 @@ func generic() (kernel.Table, kernel.Products, error) {
 }
 
 // withNative returns a function that builds the path of native kernels with the given name.
-func withNative(name string) func() (kernel.Table, kernel.Products, error) { return joined(name, name) }
+func withNative(name string) func() (kernel.Table, kernel.Products, error) {
+	return joined(name, name, native.Table)
+}
 
 // joined returns a function that builds a path from the products of one path and the other operations of another.
-func joined(products, table string) func() (kernel.Table, kernel.Products, error) {
+func joined(products, table string, entries func(string) kernel.Table) func() (kernel.Table, kernel.Products, error) {
 	return func() (kernel.Table, kernel.Products, error) {
 		products, err := gemm.New(products)
 		if err != nil {
 			return kernel.Table{}, nil, err
 		}
-		return overlay(genericTable(), native.Table(table)), products, nil
+		return overlay(genericTable(), entries(table)), products, nil
 	}
 }
 

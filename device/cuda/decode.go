@@ -3,63 +3,64 @@
 package cuda
 
 import (
-	"fmt"
-	"unsafe"
+	"encoding/binary"
 
 	"github.com/skein-ml/skein/device"
 )
 
+type paged struct {
+	size            uint64
+	o, lse, q, k, v mat
+	pieces, pages   uintptr
+	decode          int64
+	shape           heads
+}
+
+// The workspace of AttentionPaged has the address of each page, and then the pieces, of which there are no more than rows.
 const (
-	splitKeys = 128  // a split of the cache has a multiple of so many keys
-	splitsMax = 1024 // of all heads together: enough blocks for the largest GPU, and 1 MB of partial sums
+	pageBytes  = 8
+	pieceBytes = 16
 )
 
-type decode struct {
-	size                 uint64
-	o, q                 uintptr
-	keys, values         mat
-	partial              uintptr
-	first, n             int64
-	splits, keysPerSplit int32
-	shape                heads
-}
-
-// splitsOf cuts the keys that a query sees into splits, each for a block of threads. The cut fixes the order of sums, so
-// it does not depend on the GPU.
-func splitsOf(keys, heads int) (splits, keysPerSplit int) {
-	keysPerSplit = pieces(pieces(keys, max(splitsMax/heads, 1)), splitKeys) * splitKeys
-	return pieces(keys, keysPerSplit), keysPerSplit
-}
-
-// AttentionDecode is the operation of package device.
-func (d *Device) AttentionDecode(s device.Stream, o, q, keys, values device.Tensor, n int, a device.AttnShape) {
-	device.CheckAttentionDecode(o, q, keys, values, n, a)
-	own, first := d.stream(s), 0
-	if a.Window > 0 {
-		first = max(0, n-a.Window)
+// pagedTable lists the pages, and the pieces of up to so many rows.
+func (d *Device) pagedTable(p device.Paged, rows int) (table []byte) {
+	for _, x := range p.Sequences {
+		for _, page := range x.Pages[:device.PagesOf(x.Before+x.Rows)] {
+			table = binary.LittleEndian.AppendUint64(table, uint64(d.at(page))+uint64(p.Offset))
+		}
 	}
-	splits, each := splitsOf(n-first, a.Heads)
-	args := decode{o: d.at(o.Buf), q: d.at(q.Buf), keys: d.mat(keys), values: d.mat(values), first: int64(first), n: int64(n),
-		splits: int32(splits), keysPerSplit: int32(each), shape: headsOf(a, n)}
-	if splits > 1 {
-		args.partial = own.splitSums()
-	}
-	launch(own, of("decode", q.DT), extent{a.Heads, splits, 1}, extent{blockThreads, 1, 1}, 0, args)
-	if splits > 1 {
-		launch(own, of("decode_merge", q.DT), extent{a.Heads, 1, 1}, extent{pieces(a.HeadDim, 32) * 32, 1, 1}, 0, args)
-	}
-}
-
-// splitSums is the stream's memory for the partial sums of splits. A stream that never decodes a long cache has none.
-func (s *stream) splitSums() uintptr {
-	if s.splits == 0 {
-		s.queue(func() error {
-			c := s.dev.lib
-			if err := c.call(c.MemAlloc, uintptr(unsafe.Pointer(&s.splits)), splitsMax*(device.HeadDimMax+2)*4); err != nil {
-				return fmt.Errorf("memory for decoding: %w", err)
+	row, pages := 0, 0
+	for _, x := range p.Sequences {
+		for r := 0; r < x.Rows; r += rows {
+			for _, field := range [...]int{row + r, min(rows, x.Rows-r), x.Before + r, pages} {
+				table = binary.LittleEndian.AppendUint32(table, uint32(field))
 			}
-			return nil
-		})
+		}
+		row, pages = row+x.Rows, pages+device.PagesOf(x.Before+x.Rows)
 	}
-	return s.splits
+	return table
+}
+
+// AttentionPaged is the operation of package device.
+func (d *Device) AttentionPaged(s device.Stream, o, lse, q, k, v device.Tensor, p device.Paged, a device.AttnShape, ws device.Buf) {
+	device.CheckAttentionPaged(o, lse, q, k, v, p, a)
+	if q.Rows == 0 {
+		return
+	}
+	own, how, pages := d.stream(s), attendOf(q.DT, a.HeadDim), p.Pages()
+	args := paged{o: d.mat(o), lse: d.mat(lse), q: d.mat(q), k: d.mat(k), v: d.mat(v), decode: int64(flag(p.Decode)), shape: headsOf(a, q.Rows),
+		pages: d.workspace("AttentionPaged", ws, d.Need(device.OpAttentionPaged, device.Shape{Rows: q.Rows, Pages: pages}))}
+	args.pieces = args.pages + uintptr(pages*pageBytes)
+	table := d.pagedTable(p, how.rows)
+	d.Upload(s, ws.Slice(0, int64(len(table))), table)
+	grid := extent{(len(table) - pages*pageBytes) / pieceBytes, a.KVHeads, 1}
+	if !k.IsZero() {
+		launch(own, of("paged_store", q.DT), grid, extent{blockThreads, 1, 1}, 0, args)
+	}
+	if p.Decode {
+		grid.z = pieces(a.Heads/a.KVHeads, how.rows)
+	} else {
+		grid.y = a.Heads
+	}
+	launch(own, "paged_"+how.name, grid, extent{2 * how.rows, 1, 1}, how.shared(1), args)
 }

@@ -269,7 +269,6 @@ func (d *Device) destroy() (err error) {
 	}
 	for i := range d.streams {
 		free(c.MemFree, d.streams[i].sums)
-		free(c.MemFree, d.streams[i].splits)
 		free(c.StreamDestroy, d.streams[i].handle)
 	}
 	for _, e := range d.events {

@@ -146,6 +146,8 @@ func (d *Device) Need(op device.Op, sh device.Shape) int64 {
 		return 2 * int64(chunks(sh.Rows, sh.Seq)) * int64(sh.In) * 4
 	case device.OpAttentionGrad:
 		return int64(sh.Rows) * int64(sh.Heads) * 4
+	case device.OpAttentionPaged:
+		return int64(sh.Pages)*pageBytes + int64(sh.Rows)*pieceBytes
 	case device.OpHeadLoss:
 		return headLayoutOf(sh).end + library
 	}

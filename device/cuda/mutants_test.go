@@ -24,7 +24,6 @@ var guards = map[string]string{
 	"columns.cu":  `Operations/(RowLengths|ScaleColumnsGrad)/f32/(40|60|65)x`,
 	"wide.cu":     `Operations/Linear(DW)?/bf16/(130|1100)x`,
 	"product.cu":  `Operations/Linear(DW)?/(f32|bf16)/(65|150)x`,
-	"decode.cu":   `Operations/AttentionDecode/(f32|bf16)/(4|9)`,
 	"attention.h": `(Operations|Values)/(AttentionGrad|Attention|bf16)/(f32|bf16|Spread)/([249]|Attention)`,
 }
 

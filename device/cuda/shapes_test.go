@@ -18,17 +18,3 @@ func TestAttentionFitsIn99KBOfSharedMemory(t *testing.T) {
 		}
 	}
 }
-
-func TestSplitsCoverTheKeysAndFitTheirMemory(t *testing.T) {
-	for _, heads := range []int{1, 9, 32, 128, 2000} {
-		for _, keys := range []int{1, 128, 129, 2000, 4097, 100_000, 1 << 24} {
-			splits, each := splitsOf(keys, heads)
-			if splits*each < keys || (splits-1)*each >= keys || splits > 1 && splits*heads > splitsMax {
-				t.Errorf("%d keys for %d heads: %d splits of %d", keys, heads, splits, each)
-			}
-		}
-	}
-	if splits, _ := splitsOf(2000, 32); splits != 16 {
-		t.Errorf("2,000 keys for 32 heads: %d splits", splits)
-	}
-}

@@ -15,7 +15,6 @@ type stream struct {
 	dev    *Device
 	handle uintptr
 	sums   uintptr // memory for the partial sums of SqNorm
-	splits uintptr // and for those of AttentionDecode, or 0
 }
 
 // Stream returns the stream of kind k.

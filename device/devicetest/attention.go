@@ -99,33 +99,18 @@ func attentionGradCall(r *rig, s source, dt device.DType, g geometry) (func(), [
 		[]result{{"dq", dqt, dq, dt, false}, {"dk", dkt, dk, dt, false}, {"dv", dvt, dv, dt, false}}
 }
 
-// decodeCall computes attention for the last row of a cache. The cache has three more rows with garbage.
-func decodeCall(r *rig, s source, dt device.DType, g geometry) (func(), []result) {
-	g.docs = []int32{0, int32(g.rows())}
-	q, k, v := g.operands(s, dt)
-	want := memo(s.name, func() mat { o, _ := attention(q, k, v, g); return o })
-	n := g.rows()
-	cache := func(m mat) device.Tensor {
-		c := newMat(n+3, m.cols)
-		copy(c.v, m.v)
-		for i := len(m.v); i < len(c.v); i++ {
-			c.v[i] = math.NaN()
-		}
-		return r.in(dt, c)
-	}
-	qt, kt, vt, ot := r.in(dt, q.slice(n-1, n)), cache(k), cache(v), r.out(dt, 1, q.cols)
-	return func() { r.d.AttentionDecode(r.s, ot, qt, kt, vt, n, g.shape()) },
-		[]result{{"o", ot, want.slice(n-1, n), dt, false}}
-}
-
 func attentionMisuse(r *rig) []misuse {
 	const f = device.F32
 	x, o, lse := r.in(f, newMat(4, 8)), r.out(f, 4, 8), r.out(f, 2, 4)
 	docs := func(end int32) device.Docs { return device.Docs{Cu: r.ints([]int32{0, end}), Host: []int32{0, end}} }
 	some, all, a := docs(3), docs(4), device.AttnShape{Heads: 2, KVHeads: 1, HeadDim: 4, Scale: 1}
 	ws := r.workspace(device.OpAttention, device.Shape{Rows: 4, Seq: 4, DT: f, Heads: 2, KVHeads: 1, HeadDim: 4, DocTokensMax: 4})
+	g := geometry{heads: 2, kvHeads: 1, dim: 4, scale: 1}
+	page := r.pages(f, g, 1)
 	return []misuse{
 		{"Attention without all rows", func() { r.d.Attention(r.s, o, lse, x, x.ColRange(0, 4), x.ColRange(0, 4), some, a, ws) }},
+		{"a prefill that begins within a page", r.pagedCall(g, o, lse, x, x.ColRange(0, 4), x.ColRange(0, 4), false, device.PagedSequence{Before: 1, Rows: 4, Pages: page})},
+		{"a prefill without enough pages", r.pagedCall(g, o, lse, x, x.ColRange(0, 4), x.ColRange(0, 4), false, device.PagedSequence{Before: 64, Rows: 4, Pages: page})},
 		{"Attention without lse", func() {
 			r.d.Attention(r.s, o, device.Tensor{}, x, x.ColRange(0, 4), x.ColRange(0, 4), all, a, ws)
 		}},

@@ -94,7 +94,7 @@ func familyDigestRun(r *rig, dt device.DType) []device.Tensor {
 	r.d.Attention(r.s, o, lse, q, k, v, docs, g.shape(), need(device.OpAttention))
 	dq, dk, dv, one := r.out(dt, n, d), r.out(dt, n, kvHeads*dim), r.out(dt, n, kvHeads*dim), r.out(dt, 1, d)
 	r.d.AttentionGrad(r.s, dq, dk, dv, in(dt, n, d), q, k, v, o, lse, docs, g.shape(), need(device.OpAttentionGrad))
-	r.d.AttentionDecode(r.s, one, q.RowRange(7, 8), k, v, 333, g.shape())
+	r.decodeRow(g, one, q.RowRange(7, 8), k, v, 333)()
 	outs := []device.Tensor{q, k, rstd, dx, dNorm, o, lse, dq, dk, dv, one}
 	for _, act := range activations {
 		y, dy := r.out(dt, n, d/2), r.out(dt, n, d)
@@ -178,7 +178,7 @@ func digestRun(r *rig, dt device.DType) []device.Tensor {
 	dq, dk, dv := r.out(dt, n, heads*dim), r.out(dt, n, kvHeads*dim), r.out(dt, n, kvHeads*dim)
 	r.d.AttentionGrad(r.s, dq, dk, dv, in(dt, n, heads*dim), q, k, v, o, lse, docs, g.shape(), need(device.OpAttentionGrad, 0, 0))
 	one := r.out(dt, 1, heads*dim)
-	r.d.AttentionDecode(r.s, one, q.RowRange(7, 8), k, v, 333, g.shape())
+	r.decodeRow(g, one, q.RowRange(7, 8), k, v, 333)()
 
 	head := device.HeadLossArgs{X: x, W: r.weight(dt, scaled(dyadic(rng, vocab, d), 0.0625), bothForms), Targets: ids(vocab), Seq: seq, Scale: 0.5,
 		Loss: r.in(device.F64, newMat(1, 1)), NLL: r.out(f, 1, n), DX: r.out(dt, n, d), DW: r.in(f, newMat(vocab, d))}

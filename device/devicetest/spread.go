@@ -189,7 +189,7 @@ func decodeSpread(t *testing.T, d device.Device, dt device.DType) {
 		r := newRig(t, d, layouts[1])
 		o := r.out(dt, 1, q.cols)
 		decode := func(k, v mat) []float64 {
-			r.d.AttentionDecode(r.s, o, r.in(dt, q.slice(n, n+1)), r.in(dt, k), r.in(dt, v), n+1, g.shape())
+			r.decodeRow(g, o, r.in(dt, q.slice(n, n+1)), r.in(dt, k), r.in(dt, v), n+1)()
 			return r.read(o)
 		}
 		query, key := func(int) int { return n }, func(int) int { return bad }

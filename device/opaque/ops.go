@@ -258,12 +258,21 @@ func (d *Device) AttentionGrad(s device.Stream, dq, dk, dv, do, q, k, v, o, lse 
 	c.run(func() { d.inner.AttentionGrad(c.s.inner, dq, dk, dv, do, q, k, v, o, lse, docs, a, ws) })
 }
 
-// AttentionDecode is the operation of package device.
-func (d *Device) AttentionDecode(s device.Stream, o, q, keys, values device.Tensor, n int, a device.AttnShape) {
-	device.CheckAttentionDecode(o, q, keys, values, n, a)
+// AttentionPaged is the operation of package device.
+func (d *Device) AttentionPaged(s device.Stream, o, lse, q, k, v device.Tensor, p device.Paged, a device.AttnShape, ws device.Buf) {
+	device.CheckAttentionPaged(o, lse, q, k, v, p, a)
 	c := d.begin(s)
-	o, q, keys, values = c.tensor(o), c.tensor(q), c.tensor(keys), c.tensor(values)
-	c.run(func() { d.inner.AttentionDecode(c.s.inner, o, q, keys, values, n, a) })
+	o, lse, q, k, v = c.tensor(o), c.tensor(lse), c.tensor(q), c.tensor(k), c.tensor(v)
+	ws = c.workspace(ws, d.Need(device.OpAttentionPaged, device.Shape{Rows: q.Rows, Pages: p.Pages()}))
+	inner := device.Paged{Offset: p.Offset, Decode: p.Decode}
+	for _, x := range p.Sequences {
+		own := device.PagedSequence{Before: x.Before, Rows: x.Rows}
+		for _, page := range x.Pages {
+			own.Pages = append(own.Pages, c.buf(page))
+		}
+		inner.Sequences = append(inner.Sequences, own)
+	}
+	c.run(func() { d.inner.AttentionPaged(c.s.inner, o, lse, q, k, v, inner, a, ws) })
 }
 
 // Embed is the operation of package device.

@@ -27,7 +27,10 @@ type Config struct {
 	Batch            int   // sequences that run at once
 	Queue            int   // requests that [Engine.Add] lets wait beside them
 	PrefillChunk     int   // tokens of a prompt that a step prefills; 0: every prompt whole
-	PrefixCacheBytes int64 // 0: every prompt is prefilled from its first token
+	PrefixCacheBytes int64 // of pages that no sequence uses; 0: none is kept or shared
+	// KVCacheBytes limits all pages, as the device's free memory does. Sequences wait or are preempted to keep to it. 0: a
+	// sequence fails if the device has no memory for it, so that workers which share each pass all take the same steps.
+	KVCacheBytes int64
 }
 
 // Errors of requests.
@@ -39,13 +42,18 @@ var (
 // Engine decodes with one model and the adapters beside it. Add, Do, Done and Stats may be called from any goroutine, the other
 // methods from one.
 type Engine struct {
-	m        Model
-	config   Config
-	decoder  *model.Decoder
-	prefixes PrefixCache
-	sampler  sampler
-	logits   []float32   // scratch of logits processors
-	running  []*Sequence // in the order of their arrival
+	m       Model
+	config  Config
+	decoder *model.Decoder
+	exact   bool // see [model.Decoder.Exact]
+	sampler sampler
+	logits  []float32   // scratch of logits processors
+	running []*Sequence // in the order of their arrival; some may wait for pages
+
+	pool        *model.KVPool
+	pagesMax    int
+	prefixes    prefixCache
+	preemptions int64
 
 	wake   chan struct{} // one signal is enough to end a wait
 	tasks  chan func()
@@ -53,15 +61,18 @@ type Engine struct {
 
 	mu      sync.Mutex
 	waiting []*Sequence
-	stats   Stats // as of the last step, without Waiting
+	stats   Stats // as of the last step; Waiting has only those that have a place and no pages
 	stopped bool
 }
 
 // Stats is the load of an engine.
 type Stats struct {
 	Running, Waiting int
-	CacheTokens      int // in the KV caches of running sequences
-	PrefixBytes      int64
+	Preemptions      int64
+
+	KVBytes     int64 // of the pages of running sequences; a shared one counts once
+	PrefixBytes int64 // of the pages that only the prefix cache holds
+	KVBytesMax  int64 // of both together
 }
 
 // New makes an engine. Close it when done.
@@ -70,8 +81,14 @@ func New(m Model, c Config) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Engine{m: m, config: c, decoder: d, prefixes: PrefixCache{bytesMax: c.PrefixCacheBytes},
-		wake: make(chan struct{}, 1), tasks: make(chan func()), closed: make(chan struct{})}, nil
+	e := &Engine{m: m, config: c, decoder: d, exact: d.Exact(), pool: m.Transformer.NewKVPool(),
+		wake: make(chan struct{}, 1), tasks: make(chan func()), closed: make(chan struct{})}
+	if err := e.sizePool(); err != nil {
+		d.Close()
+		return nil, err
+	}
+	e.publish()
+	return e, nil
 }
 
 // Close ends all requests with [ErrStopped] and frees the engine's memory, not the model's.
@@ -83,7 +100,8 @@ func (e *Engine) Close() {
 	e.stopped = true
 	e.mu.Unlock()
 	e.abort(ErrStopped)
-	e.prefixes.clear()
+	e.prefixes.evict(func(scope) bool { return true })
+	e.publish()
 	e.decoder.Close()
 }
 
@@ -91,7 +109,7 @@ func (e *Engine) Close() {
 func (e *Engine) abort(err error) {
 	e.mu.Lock()
 	all := slices.Concat(e.running, e.waiting)
-	e.running, e.waiting, e.stats = nil, nil, Stats{}
+	e.running, e.waiting = nil, nil
 	e.mu.Unlock()
 	for _, s := range all {
 		e.fail(s, err)
@@ -109,7 +127,7 @@ func (e *Engine) Add(requests ...Request) error {
 		return ErrStopped
 	}
 	e.waiting = slices.DeleteFunc(e.waiting, (*Sequence).canceled)
-	if e.stats.Running+len(e.waiting)+len(requests) > e.Capacity() {
+	if e.stats.Running+e.stats.Waiting+len(e.waiting)+len(requests) > e.Capacity() {
 		return ErrBusy
 	}
 	for _, r := range requests {
@@ -132,7 +150,7 @@ func (e *Engine) Stats() Stats {
 	defer e.mu.Unlock()
 	e.waiting = slices.DeleteFunc(e.waiting, (*Sequence).canceled)
 	s := e.stats
-	s.Waiting = len(e.waiting)
+	s.Waiting += len(e.waiting)
 	return s
 }
 
@@ -188,7 +206,8 @@ func (e *Engine) Forget(adapter *model.Model) {
 	for _, s := range own {
 		e.fail(s, errors.New("the adapter was unloaded"))
 	}
-	e.prefixes.evict(func(x *entry) bool { return x.scope.adapter == adapter })
+	e.prefixes.evict(func(s scope) bool { return s.adapter == adapter })
+	e.publish()
 }
 
 // step advances all sequences, and tells whether there were any.
@@ -199,6 +218,9 @@ func (e *Engine) step() bool {
 	}
 	e.prefill()
 	e.sweep()
+	e.grow()
+	e.sweep()
+	e.publish()
 	e.decode()
 	e.sweep()
 	return true
@@ -215,9 +237,25 @@ func (e *Engine) admit() {
 			e.running = append(e.running, s)
 		}
 	}
-	e.stats = Stats{Running: len(e.running), PrefixBytes: e.prefixes.bytes}
+	e.publishLocked()
+}
+
+// publish makes the engine's load known to [Engine.Stats].
+func (e *Engine) publish() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.publishLocked()
+}
+
+func (e *Engine) publishLocked() {
+	size, idle := e.pool.PageBytes(), e.prefixes.idle.Len()
+	e.stats = Stats{Preemptions: e.preemptions, KVBytes: int64(e.pool.Pages()-idle) * size, PrefixBytes: int64(idle) * size, KVBytesMax: int64(e.pagesMax) * size}
 	for _, s := range e.running {
-		e.stats.CacheTokens += s.tokens()
+		if s.starved {
+			e.stats.Waiting++
+		} else {
+			e.stats.Running++
+		}
 	}
 }
 
@@ -249,7 +287,7 @@ func (e *Engine) decode() {
 		adapter := rest[0].Adapter
 		rest = slices.DeleteFunc(rest, func(s *Sequence) bool {
 			if s.Adapter == adapter {
-				batch, caches, ids = append(batch, s), append(caches, s.cache), append(ids, s.last)
+				batch, caches, ids = append(batch, s), append(caches, s.cache), append(ids, s.text[s.tokens()])
 			}
 			return s.Adapter == adapter
 		})
@@ -258,7 +296,7 @@ func (e *Engine) decode() {
 		for i, s := range batch {
 			if err != nil {
 				e.fail(s, err)
-			} else {
+			} else if e.share(s); s.tokens() == len(s.text) { // else it is catching up after a preemption
 				e.emitNext(s, logits[i*vocab:(i+1)*vocab])
 			}
 		}
@@ -277,13 +315,12 @@ func (e *Engine) emitNext(s *Sequence, logits []float32) {
 		return
 	}
 	s.processor.record(id)
-	s.generated++
-	s.last = id
+	s.text = append(s.text, id)
 	t := Token{ID: id, Logprobs: s.logprobs(logits, id)}
 	switch {
 	case slices.Contains(s.Stop, id), s.Constraint.Over():
 		t.Finish = FinishStop
-	case s.generated == s.TokensMax || s.cache.Full():
+	case len(s.text)-len(s.Prompt) == s.TokensMax || s.cache.Full():
 		t.Finish = FinishLength
 	default:
 		s.Emit(t)
@@ -299,21 +336,15 @@ func (e *Engine) finish(s *Sequence, t Token) {
 }
 
 func (e *Engine) fail(s *Sequence, err error) {
-	if s.failed = true; s.canceled() {
+	if s.canceled() {
 		e.release(s)
 		return
 	}
 	e.finish(s, Token{Finish: FinishError, Err: err})
 }
 
-// release ends a sequence and frees its KV cache. Its prompt stays in the prefix cache.
+// release ends a sequence.
 func (e *Engine) release(s *Sequence) {
-	if s.done = true; s.cache == nil {
-		return
-	}
-	if !s.failed {
-		e.prefixes.store(e, s)
-	}
-	s.cache.Close()
-	s.cache = nil
+	s.done = true
+	e.freeCache(s)
 }

@@ -1,23 +1,35 @@
 package engine
 
 import (
-	"slices"
+	"container/list"
 
+	"github.com/skein-ml/skein/device"
 	"github.com/skein-ml/skein/model"
 )
 
-// PrefixCache keeps the keys and values of prompts, so that a prefix which several share, such as a system message or the
-// earlier turns of a chat, is prefilled once. It holds nothing that was decoded: those keys have other bits than a prefill's.
-type PrefixCache struct {
-	bytesMax, bytes int64
-	entries         []*entry // the least recently used first
+// prefixCache is a tree of the full pages of KV caches, so that a prefix which several sequences share, such as a system
+// message or the earlier turns of a chat, is computed and stored once. Pages that no sequence uses stay until their memory is
+// needed.
+type prefixCache struct {
+	on      bool
+	idleMax int // pages
+	nodes   map[nodeKey]*node
+	idle    list.List // of the nodes without users, the least recently used first; a node comes before its parent
 }
 
-// entry is a prefix of a prompt.
-type entry struct {
-	scope scope
-	ids   []int32
-	cache *model.KVCache
+// nodeKey holds the tokens themselves and not a hash, so that no two texts can be mistaken for each other.
+type nodeKey struct {
+	parent *node
+	scope  scope
+	ids    [device.PageRows]int32
+}
+
+// node is a page of a text.
+type node struct {
+	key   nodeKey
+	page  *model.KVPage
+	users int           // sequences; they use all nodes above it too
+	idle  *list.Element // nil while it has users
 }
 
 // scope is what sequences have in common that may share a prefix.
@@ -26,86 +38,86 @@ type scope struct {
 	salt    string
 }
 
-// commonPrefix is the number of tokens with which two texts begin alike.
-func commonPrefix(a, b []int32) int {
-	n := min(len(a), len(b))
-	for i := range n {
-		if a[i] != b[i] {
-			return i
-		}
+// keyAfter is the key of the page of a sequence's text that follows a path.
+func keyAfter(path []*node, s *Sequence) nodeKey {
+	key := nodeKey{scope: scope{s.Adapter, s.CacheSalt}}
+	copy(key.ids[:], s.text[len(path)*device.PageRows:])
+	if len(path) > 0 {
+		key.parent = path[len(path)-1]
 	}
-	return n
+	return key
 }
 
-// lookup returns the longest prefix that a sequence can start from, and how many of its tokens. It looks at running
-// sequences too. An echo needs the logits of every token, and so starts from none.
-func (p *PrefixCache) lookup(e *Engine, s *Sequence) (from *entry, n int) {
-	if p.bytesMax == 0 || s.Echo || s.cache != nil || len(s.Prompt) == 0 {
-		return nil, 0
-	}
-	consider := func(x *entry) {
-		if x.scope != s.scope() {
-			return
+// lookup returns the nodes of the longest prefix of a sequence's first tokens that is known.
+func (p *prefixCache) lookup(s *Sequence, tokens int) (path []*node) {
+	for len(path) < tokens/device.PageRows {
+		n := p.nodes[keyAfter(path, s)]
+		if n == nil {
+			break
 		}
-		if own := commonPrefix(x.ids, s.Prompt); own > n {
-			from, n = x, own
-		}
+		path = append(path, n)
 	}
-	for _, x := range p.entries {
-		consider(x)
-	}
-	for _, r := range e.running {
-		consider(&entry{r.scope(), r.prefilled(), r.cache})
-	}
-	return from, e.decoder.Aligned(min(n, len(s.Prompt)-1))
+	return path
 }
 
-// touch makes an entry the last one to be evicted. That of a running sequence is not among the entries.
-func (p *PrefixCache) touch(x *entry) {
-	if i := slices.Index(p.entries, x); i >= 0 {
-		p.entries = append(slices.Delete(p.entries, i, i+1), x)
+// use makes a node the next one of a sequence's path, and its page that of the sequence's cache.
+func (p *prefixCache) use(s *Sequence, n *node) {
+	if n.users++; n.idle != nil {
+		p.idle.Remove(n.idle)
+		n.idle = nil
+	}
+	s.cache.Share(len(s.path), n.page)
+	s.path = append(s.path, n)
+}
+
+// insert adds the pages that a sequence's first tokens fill. Where the tree has such a page already, the sequence gives up
+// its own, which has the same bits.
+func (p *prefixCache) insert(s *Sequence, tokens int) {
+	for p.on && len(s.path) < tokens/device.PageRows {
+		key := keyAfter(s.path, s)
+		n := p.nodes[key]
+		if n == nil {
+			n = &node{key: key, page: s.cache.Page(len(s.path)).Hold()}
+			p.nodes[key] = n
+		}
+		p.use(s, n)
 	}
 }
 
-// store keeps the prompt of a sequence that is over, as far as it was prefilled.
-func (p *PrefixCache) store(e *Engine, s *Sequence) {
-	n := e.decoder.Aligned(len(s.prefilled()))
-	if n == 0 || s.cache.Bytes()/int64(s.cache.Capacity())*int64(n) > p.bytesMax {
-		return
-	}
-	ids := s.Prompt[:n]
-	for _, x := range p.entries {
-		if x.scope == s.scope() && commonPrefix(x.ids, ids) == n {
-			p.touch(x)
-			return
+// leave ends a sequence's use of its path.
+func (p *prefixCache) leave(s *Sequence) {
+	for i := len(s.path) - 1; i >= 0; i-- {
+		n := s.path[i]
+		if n.users--; n.users == 0 {
+			n.idle = p.idle.PushBack(n)
 		}
 	}
-	p.evict(func(x *entry) bool { return x.scope == s.scope() && commonPrefix(x.ids, ids) == len(x.ids) })
-	cache, err := e.m.Transformer.NewKVCache(n)
-	if err != nil {
-		return // no memory to spare
+	s.path = nil
+	for p.idle.Len() > p.idleMax {
+		p.evictOne()
 	}
-	if e.decoder.CopyPrefix(e.m.Stream, cache, s.cache, n) != nil {
-		cache.Close()
-		return // the next step meets the device's error again
-	}
-	p.entries = append(p.entries, &entry{s.scope(), slices.Clone(ids), cache})
-	p.bytes += cache.Bytes()
-	p.evict(func(*entry) bool { return p.bytes > p.bytesMax })
 }
 
-// evict frees the entries that match, the least recently used first.
-func (p *PrefixCache) evict(match func(*entry) bool) {
-	p.entries = slices.DeleteFunc(p.entries, func(x *entry) bool {
-		if !match(x) {
-			return false
+// evictOne frees the page that has been idle longest, and tells whether there was one.
+func (p *prefixCache) evictOne() bool {
+	first := p.idle.Front()
+	if first != nil {
+		p.remove(first.Value.(*node))
+	}
+	return first != nil
+}
+
+// evict frees the idle pages of the scopes that match.
+func (p *prefixCache) evict(match func(scope) bool) {
+	for _, n := range p.nodes {
+		if n.users == 0 && match(n.key.scope) {
+			p.remove(n)
 		}
-		p.bytes -= x.cache.Bytes()
-		x.cache.Close()
-		return true
-	})
+	}
 }
 
-func (p *PrefixCache) clearBut(keep *entry) { p.evict(func(x *entry) bool { return x != keep }) }
-
-func (p *PrefixCache) clear() { p.clearBut(nil) }
+func (p *prefixCache) remove(n *node) {
+	p.idle.Remove(n.idle)
+	delete(p.nodes, n.key)
+	n.page.Release()
+}

@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/skein-ml/skein/model"
 )
@@ -50,24 +51,37 @@ type Sequence struct {
 	Request
 	rng       *rand.Rand
 	processor logitsProcessor
-	cache     *model.KVCache // nil before the prefill and after the end
-	generated int            // tokens of the answer
-	last      int32          // of them; it is not in the cache yet
-	done      bool
-	failed    bool // the cache may hold anything
+
+	text       []int32 // the prompt and the answer so far; the answer's last token is not in the cache yet
+	prefillEnd int     // tokens of text that are prefilled; later ones are decoded
+	echoed     int     // tokens of the prompt that were emitted
+
+	cache *model.KVCache // nil before the prefill, while it is preempted, and after the end
+	path  []*node        // of the prefix cache: its first pages
+
+	started bool
+	starved bool // it waits for pages
+	done    bool
 }
 
 func newSequence(r Request) *Sequence {
-	s := &Sequence{Request: r, rng: rand.New(rand.NewPCG(r.Seed, 0x736b65696e))}
+	s := &Sequence{Request: r, rng: rand.New(rand.NewPCG(r.Seed, 0x736b65696e)), text: slices.Clip(r.Prompt), prefillEnd: len(r.Prompt)}
 	s.processor = logitsProcessor{Penalties: r.Penalties, prompt: r.Prompt, stop: r.Stop}
 	return s
 }
 
 func (s *Sequence) canceled() bool { return s.Context.Err() != nil }
 
-func (s *Sequence) scope() scope { return scope{s.Adapter, s.CacheSalt} }
+func (s *Sequence) prefilling() bool { return s.cache == nil || s.tokens() < s.prefillEnd }
 
-func (s *Sequence) prefilling() bool { return s.generated == 0 }
+func (s *Sequence) echoing() bool { return s.Echo && s.echoed < len(s.Prompt) }
+
+// echo emits the next token of the prompt. Its first one has no logits.
+func (s *Sequence) echo(logits []float32) {
+	id := s.Prompt[s.echoed]
+	s.echoed++
+	s.Emit(Token{ID: id, Prompt: true, Logprobs: s.logprobs(logits, id)})
+}
 
 // tokens is the number of tokens in the KV cache.
 func (s *Sequence) tokens() int {
@@ -76,9 +90,6 @@ func (s *Sequence) tokens() int {
 	}
 	return s.cache.Tokens()
 }
-
-// prefilled is the part of the prompt that is in the KV cache.
-func (s *Sequence) prefilled() []int32 { return s.Prompt[:min(len(s.Prompt), s.tokens())] }
 
 // logprobs are those of a token, if they were asked for and the token has any: virtual tokens have none.
 func (s *Sequence) logprobs(logits []float32, id int32) Logprobs {

@@ -86,15 +86,25 @@ def later_nan(g, dim, rows=30, bad=20):
     g.expect("o", a.o, want)
 
 
-@check(*[(kind, *rest) for kind in BOTH for rest in ((20, 3, 0, 0), (128, 300, 0, 0), (64, 400, 270, 3), (200, 130, 0, 0))])
-def decode(g, kind, dim, n, window, cap, heads=4, kv_heads=2, split_keys=128):
-    q, o, keys, values = g.normal(kind, heads * dim), g.out(kind, heads * dim), g.normal(kind, n, kv_heads * dim), g.normal(kind, n, kv_heads * dim)
-    first, group = n - window if window else 0, heads // kv_heads
-    splits = pieces(n - first, split_keys)
-    partial = g.out("f32", heads * splits * (dim + 2)).p if splits > 1 else NULL
-    fields = o.p, q.p, keys, values, partial, first, n, i32(splits), i32(split_keys), geometry(NULL, n, 0, heads, kv_heads, dim, window, cap)
-    g.launch(f"decode_{kind}", (heads, splits), 256, *fields)
-    if splits > 1:
-        g.launch(f"decode_merge_{kind}", heads, pieces(dim, 32) * 32, *fields)
-    p, _, _ = softmax_of(by_head(q.v[None], heads), by_head(keys.v, kv_heads, group), np.arange(n) >= first, cap)
-    g.expect("o", o, (p @ by_head(values.v, kv_heads, group)).ravel())
+@check(*[(kind, *rest) for kind in BOTH for rest in ((20, 3, 0, 0), (128, 200, 0, 0), (64, 270, 150, 3), (200, 70, 0, 0))])
+def paged(g, kind, dim, n, window, cap, heads=4, kv_heads=2, prefill=True):
+    """The rows of a sequence's last page as a prefill, then its last row as decoding does it."""
+    width = min(w for k, w in TILES if k == kind and w >= dim)
+    (own, passing), row_bytes = TILES[kind, width], width * (2 if kind == "bf16" else 4) + 16
+    q, k, v = [g.normal(kind, n, x * dim) for x in (heads, kv_heads, kv_heads)]
+    distance, group = np.arange(n)[:, None] - np.arange(n), heads // kv_heads
+    p, lse, _ = softmax_of(by_head(q.v, heads), by_head(k.v, kv_heads, group), (distance >= 0) & (distance < (window or n)), cap)
+    want = by_row(p @ by_head(v.v, kv_heads, group))
+    for decode, before in ((0, (n - 1) // 64 * 64), (1, n - 1))[not prefill :]:
+        cached = np.full((pieces(n, 64) * 64, kv_heads, 2, dim), np.nan)
+        cached[:before] = np.stack([x.v[:before].reshape(before, kv_heads, dim) for x in (k, v)], 2)
+        pages = [g.put(kind, page.transpose(1, 2, 0, 3).ravel(), dense=True, writable=True) for page in cached.reshape(-1, 64, kv_heads, 2, dim)]
+        table = g.put("i32", np.array([page.p for page in pages], np.uint64).view(np.int32), dense=True)
+        work = [(r, min(own, n - before - r), before + r, 0) for r in range(0, n - before, own)]
+        o, sums = g.out(kind, n - before, heads * dim), g.out("f32", heads, n - before)
+        new = [g.put(kind, x.v[before:]) for x in (q, k, v)]
+        fields = o, sums, *new, g.put("i32", np.ravel(work), dense=True).p, table.p, decode, geometry(NULL, n, 0, heads, kv_heads, dim, window, cap)
+        g.launch(f"paged_store_{kind}", (len(work), kv_heads), 256, *fields)
+        g.launch(f"paged_{kind}_{width}", (len(work), kv_heads if decode else heads), 2 * own, *fields, shared=(own + 2 * passing) * row_bytes)
+        g.expect("o", o, want[before:])
+        g.expect("lse", sums, lse[:, before:])

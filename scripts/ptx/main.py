@@ -35,7 +35,7 @@ COSTS = [
     ("128 × 128 weights, 2,048 rows", "", check_products.linear_dw, ("wide", 512, 4, 128, 128)),
     ("1,024 tokens, 1 head of 64", "", check_attention.attention, ("bf16", 64, (0, 1024), 0, 0, 1, 1)),
     ("1,024 tokens, 1 head of 128", "", check_attention.attention, ("bf16", 128, (0, 1024), 0, 0, 1, 1)),
-    ("2,048 keys, 1 head of 128", "", check_attention.decode, ("bf16", 128, 2048, 0, 0, 1, 1)),
+    ("2,048 keys, 1 head of 128", "", check_attention.paged, ("bf16", 128, 2048, 0, 0, 1, 1, False)),
 ]
 COLUMNS = ("blocks", "instructions", "busiest", "f64", "mma", "barriers", "accesses", "read", "written")
 

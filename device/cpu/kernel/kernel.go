@@ -169,10 +169,12 @@ type Table struct {
 	// Cast converts n elements from the index's type to the other one.
 	Cast [2]func(dst, src unsafe.Pointer, n int)
 
-	Attention       [2]func(a *Attention, t Tile, scratch unsafe.Pointer)
-	AttentionDelta  [2]func(a *AttentionGrad, lo, hi int)
-	AttentionGrad   [2]func(a *AttentionGrad, p Pair, scratch unsafe.Pointer)
-	AttentionDecode [2]func(a *AttentionDecode, head int, scratch unsafe.Pointer)
+	Attention      [2]func(a *Attention, t Tile, scratch unsafe.Pointer)
+	AttentionDelta [2]func(a *AttentionGrad, lo, hi int)
+	AttentionGrad  [2]func(a *AttentionGrad, p Pair, scratch unsafe.Pointer)
+	// AttentionRow is Attention for a single row, anywhere in a document that begins at row 0 and whose keys and values are in
+	// pages. t has up to RowHeadsMax heads.
+	AttentionRow [2]func(a *Attention, t Tile, scratch unsafe.Pointer)
 
 	// Products with coded weights. CodeRows' index is the type of X.
 	CodeRows     [2]func(a *CodeRows, lo, hi int)
@@ -286,6 +288,9 @@ type Tile struct {
 // TilesMax is the largest number of query tiles in one Tile, of all heads together.
 const TilesMax = 4
 
+// RowHeadsMax is the largest number of heads in the Tile of AttentionRow.
+const RowHeadsMax = 16
+
 // Pair is a tile of queries of one head and a tile of keys of the key head that it reads, in one document. Both have
 // at most TileRows rows and begin at a multiple of TileRows in the document. A worker computes all pairs with the
 // same few key tiles one after the other: sorted by query head, then by queries, then by keys. The scratch memory
@@ -324,6 +329,26 @@ type Attention struct {
 	Heads, KVHeads, HeadDim int
 	Window                  int // 0: none
 	Scale, Cap              float32
+
+	// Pages, unless nil, hold the keys and values in place of K and V: a tile of keys each, see [device.AttnShape.PageBytes].
+	Pages []unsafe.Pointer
+}
+
+// Cached returns where a row of a key head has its key and its value in the pages. An element has size bytes.
+func (a *Attention) Cached(row, kvHead, size int) (k, v unsafe.Pointer) {
+	k = unsafe.Add(a.Pages[row/TileRows], (kvHead*2*TileRows+row%TileRows)*a.HeadDim*size)
+	return k, unsafe.Add(k, TileRows*a.HeadDim*size)
+}
+
+// KeysAt returns the arguments with a K and V in which a key head's tile that begins at row is found.
+func (a *Attention) KeysAt(row, kvHead, size int) Attention {
+	x := *a
+	if a.Pages != nil {
+		k, v := a.Cached(row, kvHead, size)
+		before := (row + kvHead) * a.HeadDim * size
+		x.K, x.V, x.LdK, x.LdV = unsafe.Add(k, -before), unsafe.Add(v, -before), a.HeadDim, a.HeadDim
+	}
+	return x
 }
 
 // AttentionGrad has the arguments of device.AttentionGrad. Delta has LSE's layout: AttentionDelta fills rows [lo,
@@ -342,7 +367,7 @@ type AttentionGrad struct {
 	Scale, Cap                   float32
 }
 
-// AttentionDecode has the arguments of device.AttentionDecode for one query head.
+// AttentionDecode has the arguments of the kernel with which earlier revisions decode: one query over N rows.
 type AttentionDecode struct {
 	O, Q, Keys, Values      unsafe.Pointer
 	N                       int

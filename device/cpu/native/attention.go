@@ -22,6 +22,14 @@ func keysPerCall(headDim, n int) int {
 	return kernel.TileRows * max(1, budget/(headDim*n))
 }
 
+// keyStep is keysPerCall, or a page if the keys are in pages.
+func keyStep(a *kernel.Attention, n int) int {
+	if a.Pages != nil {
+		return kernel.TileRows
+	}
+	return keysPerCall(a.HeadDim, n)
+}
+
 // checkTile states what the kernels assume. (Arguments of Check are only made on failure, because they would be
 // allocated.)
 func checkTile(t kernel.Tile, heads, kvHeads, headDim int) {
@@ -62,10 +70,11 @@ func firstKey(t kernel.Tile, window int) int {
 func attention(a *kernel.Attention, t kernel.Tile, scratch unsafe.Pointer, v variant) {
 	checkTile(t, a.Heads, a.KVHeads, a.HeadDim)
 	tiles := t.Heads * ((t.Hi - t.Lo + kernel.TileRows - 1) / kernel.TileRows)
-	step, start := keysPerCall(a.HeadDim, tiles), firstKey(t, a.Window)
+	step, start := keyStep(a, tiles), firstKey(t, a.Window)
 	for k := start; k < t.Hi; k += step {
+		own := a.KeysAt(k, t.Head*a.KVHeads/a.Heads, 4-2*int(v.bf16))
 		AttentionTile(&AttentionTileArgs{
-			Args: unsafe.Pointer(a), Scratch: scratch, Query: int64(t.Lo), Rows: int64(t.Hi - t.Lo), Head: int64(t.Head),
+			Args: unsafe.Pointer(&own), Scratch: scratch, Query: int64(t.Lo), Rows: int64(t.Hi - t.Lo), Head: int64(t.Head),
 			Heads: int64(t.Heads), From: int64(k), To: int64(min(k+step, t.Hi)),
 			Begin: flag(k == start), End: flag(k+step >= t.Hi), Bf16: v.bf16,
 		}, v.isa)
@@ -93,10 +102,11 @@ func attentionGrad(a *kernel.AttentionGrad, p kernel.Pair, scratch unsafe.Pointe
 func attentionTiles(a *kernel.Attention, t kernel.Tile, scratch unsafe.Pointer) {
 	checkTile(t, a.Heads, a.KVHeads, a.HeadDim)
 	tiles := t.Heads * ((t.Hi - t.Lo + kernel.TileRows - 1) / kernel.TileRows)
-	step, start := keysPerCall(a.HeadDim, tiles), firstKey(t, a.Window)
+	step, start := keyStep(a, tiles), firstKey(t, a.Window)
 	for k := start; k < t.Hi; k += step {
+		own := a.KeysAt(k, t.Head*a.KVHeads/a.Heads, 2)
 		AttentionAMX(&AttentionAMXArgs{
-			Args: unsafe.Pointer(a), Scratch: scratch, Query: int64(t.Lo), Rows: int64(t.Hi - t.Lo), Head: int64(t.Head),
+			Args: unsafe.Pointer(&own), Scratch: scratch, Query: int64(t.Lo), Rows: int64(t.Hi - t.Lo), Head: int64(t.Head),
 			Heads: int64(t.Heads), From: int64(k), To: int64(min(k+step, t.Hi)), Begin: flag(k == start), End: flag(k+step >= t.Hi),
 		})
 	}
@@ -116,20 +126,6 @@ func attentionGradTiles(a *kernel.AttentionGrad, p kernel.Pair, scratch unsafe.P
 		Load: flag(p.NewQueries), Begin: flag(p.FirstOfKeys), End: flag(p.LastOfKeys),
 		First: flag(p.FirstOfQueries), Last: flag(p.LastOfQueries),
 	})
-}
-
-func attentionDecode(a *kernel.AttentionDecode, head int, scratch unsafe.Pointer, v variant) {
-	const step = 1024
-	start := 0
-	if a.Window > 0 {
-		start = max(0, a.N-a.Window)
-	}
-	for k := start; k < a.N; k += step {
-		AttentionDecode(&AttentionDecodeArgs{
-			Args: unsafe.Pointer(a), Scratch: scratch, Head: int64(head), From: int64(k), To: int64(min(k+step, a.N)),
-			Begin: flag(k == start), End: flag(k+step >= a.N), Bf16: v.bf16,
-		}, v.isa)
-	}
 }
 
 func flag(b bool) int64 {

@@ -392,35 +392,43 @@ func TestAttentionGradKeepsNaNFromRowsThatDoNotSeeIt(t *testing.T) {
 	})
 }
 
-func TestAttentionDecodeIsTheLastRowOfAttention(t *testing.T) {
+// inPages returns the arguments of the forward with its keys and values in pages.
+func (c *attnCase) inPages(t testing.TB) kernel.Attention {
+	a, size := c.forward, int(c.dt.Size())
+	for range device.PagesOf(c.k.rows) {
+		a.Pages = append(a.Pages, newMatrix(t, c.dt, 2*c.kvHeads*kernel.TileRows, c.headDim, 0).p())
+	}
+	for row := range c.k.rows {
+		for head := range c.kvHeads {
+			k, v := a.Cached(row, head, size)
+			n := c.headDim * size
+			copy(unsafe.Slice((*byte)(k), n), unsafe.Slice((*byte)(c.k.at(row, head*c.headDim)), n))
+			copy(unsafe.Slice((*byte)(v), n), unsafe.Slice((*byte)(c.v.at(row, head*c.headDim)), n))
+		}
+	}
+	return a
+}
+
+// The sequence is long enough for a row to take several calls, of today's kernel and of the earlier one.
+func TestASingleRowHasTheBitsThatItHasInATile(t *testing.T) {
 	eachType(t, func(t *testing.T, dt device.DType) {
-		for _, n := range []int{1, 16, 17, 300, 1024, 1100} {
-			for _, window := range []int{0, 1, 200} {
-				for _, d := range []int{8, 72} {
-					const heads, kvHeads = 2, 1
-					rng := newRand(uint64(n))
-					c := newAttnCase(t, rng, dt, []int{0, n}, heads, kvHeads, d, window)
-					lo := 0
-					if window > 0 {
-						lo = max(0, n-window)
-					}
-					o := newMatrix(t, dt, 1, heads*d, 0)
-					a := kernel.AttentionDecode{O: o.p(), Q: c.q.at(n-1, 0), Keys: c.k.p(), Values: c.v.p(), N: n, LdK: c.k.ld, LdV: c.v.ld,
-						Heads: heads, KVHeads: kvHeads, HeadDim: d, Window: window, Scale: c.scale()}
-					want, q, k, v := make([]float64, heads*d), c.q.wide(), c.k.wide(), c.v.wide()
-					for h := range heads {
-						c.table.AttentionDecode[dt](&a, h, c.scratch)
-						total, own, kc := 0.0, want[h*d:h*d+d], h*kvHeads/heads*d
-						for j := lo; j < n; j++ {
-							p := math.Exp(dot(q[n-1][h*d:h*d+d], k[j][kc:kc+d]) * float64(c.scale()))
-							total += p
-							addScaled(own, p, v[j][kc:kc+d])
-						}
-						for e := range own {
-							own[e] /= total
+		const n, heads, d = 1100, 2, 200
+		for _, window := range []int{0, 1, 1050} {
+			c := newAttnCase(t, newRand(1), dt, []int{0, n}, heads, 1, d, window)
+			c.run()
+			a, o, want := c.inPages(t), newMatrix(t, dt, n, heads*d, 0), c.o.wide()
+			a.O, a.LdO = o.p(), o.ld
+			earlier := WithEarlierDecode("avx2")
+			scratch := newScratch(t, earlier)
+			for _, row := range []int{0, 767, 768, 1024, n - 1} {
+				one := kernel.Tile{End: row + 1, Lo: row, Hi: row + 1, Heads: heads}
+				for limit, entry := range map[float64]func(*kernel.Attention, kernel.Tile, unsafe.Pointer){0: c.table.AttentionRow[dt], 0.01: earlier.AttentionRow[dt]} {
+					entry(&a, one, scratch)
+					for i, x := range want[row] {
+						if got := o.f64(row, i); !(math.Abs(got-x) <= limit) {
+							t.Fatalf("window %d, row %d, element %d: %g, want %g within %g", window, row, i, got, x, limit)
 						}
 					}
-					expect(t, o, fmt.Sprintf("n %d window %d d %d", n, window, d), 2e-6, func(_, c int) float64 { return want[c] })
 				}
 			}
 		}

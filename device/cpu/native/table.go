@@ -69,8 +69,8 @@ func Table(path string) kernel.Table {
 		t.AttentionGrad[dt] = func(a *kernel.AttentionGrad, p kernel.Pair, scratch unsafe.Pointer) {
 			attentionGrad(a, p, scratch, tiles)
 		}
-		t.AttentionDecode[dt] = func(a *kernel.AttentionDecode, head int, scratch unsafe.Pointer) {
-			attentionDecode(a, head, scratch, v)
+		t.AttentionRow[dt] = func(a *kernel.Attention, tile kernel.Tile, scratch unsafe.Pointer) {
+			attentionRow(a, tile, scratch, tiles, path == "amx-bf16" && v.bf16 == 1)
 		}
 	}
 	if path == "amx-bf16" {

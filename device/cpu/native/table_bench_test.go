@@ -215,14 +215,14 @@ func BenchmarkAttention(b *testing.B) { benchAttention(b, 2, (*attnCase).run) }
 
 func BenchmarkAttentionGrad(b *testing.B) { benchAttention(b, 5, (*attnCase).runGrad) }
 
-func BenchmarkAttentionDecode(b *testing.B) {
+func BenchmarkAttentionRow(b *testing.B) {
 	benchType(b, func(b *testing.B, dt device.DType) {
 		c := newAttnCase(b, newRand(1), dt, []int{0, 1024}, 9, 3, 64, 0)
-		a := kernel.AttentionDecode{O: c.o.p(), Q: c.q.p(), Keys: c.k.p(), Values: c.v.p(), N: 1024, LdK: c.k.ld, LdV: c.v.ld,
-			Heads: 9, KVHeads: 3, HeadDim: 64, Scale: 0.125}
+		c.run()
+		a := c.inPages(b)
 		for b.Loop() {
-			for h := range 9 {
-				c.table.AttentionDecode[dt](&a, h, c.scratch)
+			for h := 0; h < 9; h += 3 {
+				c.table.AttentionRow[dt](&a, kernel.Tile{End: 1024, Lo: 1023, Hi: 1024, Head: h, Heads: 3}, c.scratch)
 			}
 		}
 	})

@@ -1,97 +1,100 @@
-#include "heads.h"
+#include "attention.h"
 
-// Attention of one query over a cache. A block has one head and one split of the keys. Within it, a group of 8 to 32
-// lanes has a key at a time, each lane eight of its elements. The sums of groups, and then those of splits, are added in
-// order.
-enum { Threads = 256, GroupsMax = Threads / 8, Ahead = 4 };
+// Attention over the pages of KV caches, with the bits of attention.h: a row meets the same tiles of keys in the same order,
+// and no row of a product depends on another. In a prefill, a block owns a tile of queries of one head. In decoding, it owns
+// one query, and the rows of its tile are the heads that read one key head.
+enum { PageRows = 64 };
 
-template <class T> struct Decode {
+struct Piece { // rows of one sequence that lie in one page
+  int row, rows; // of q
+  int before;    // tokens of the sequence before them
+  int pages;     // where the sequence's pages begin in the list
+};
+
+template <class T> struct Paged {
   uint64_t size;
-  T *o;
-  const T *q;
-  Mat<const T> keys, values;
-  float *partial;   // [heads, splits, dim + 2]: sums of values, the largest score, the sum of weights
-  int64_t first, n; // keys [first, n) are seen
-  int splits, keysPerSplit;
+  Mat<T> o;
+  Mat<float> lse; // [heads, rows]
+  Mat<const T> q, k, v;
+  const Piece *pieces;
+  T *const *pages; // this attention's part of each: [kvHeads][keys, values][PageRows][dim]
+  int64_t decode;
   Heads shape;
 };
 
-// The weighted sum of one element of some values, the largest of their scores, and the sum of their weights.
-struct Partial { float value, top, sum; };
-
-template <class At> DEVICE Partial merge(int n, At at) {
-  Partial all = {0, NO_SCORE, 0};
-  for (int i = 0; i < n; i++) all.top = fmaxf(all.top, at(i).top);
-  for (int i = 0; i < n; i++) {
-    Partial one = at(i);
-    float share = weight_of(one.top - all.top);
-    all.value = fmaf(one.value, share, all.value), all.sum = fmaf(one.sum, share, all.sum);
-  }
-  return all;
+// The keys (0) or values (1) of a key head in the page that has a token.
+template <class T> DEVICE T *cached(const Paged<T> &all, const Piece &w, int token, int kvHead, int which) {
+  return all.pages[w.pages + token / PageRows] + (2 * kvHead + which) * PageRows * all.shape.dim;
 }
 
-template <class T> DEVICE void decode(const Decode<T> &all) {
-  __shared__ float tops[GroupsMax], sums[GroupsMax];
-  __shared__ __align__(16) float values[Threads * VecLen];
+// A block copies the new keys and values of one piece and key head to their page.
+template <class T> DEVICE void paged_store(const Paged<T> &all) {
+  const Piece w = all.pieces[blockIdx.x];
+  int dim = all.shape.dim, kvHead = blockIdx.y, first = w.before % PageRows * dim;
+  T *keys = cached(all, w, w.before, kvHead, 0) + first, *values = cached(all, w, w.before, kvHead, 1) + first;
+  ROLLED for (int i = threadIdx.x; i < w.rows * dim; i += blockDim.x) {
+    keys[i] = all.k.row(w.row + i / dim)[kvHead * dim + i % dim];
+    values[i] = all.v.row(w.row + i / dim)[kvHead * dim + i % dim];
+  }
+}
+BOTH(paged_store, Paged)
+
+template <int D, int N, int M, class T> DEVICE void paged(const Paged<T> &all) {
+  typedef Attend<T, D, N, M> A;
+  DYNAMIC(memory);
+  typename A::Own &q = *(typename A::Own *)memory;
+  typename A::Passing *passing = (typename A::Passing *)(&q + 1), &k = passing[0], &v = passing[1];
   const Heads &a = all.shape;
-  int head = blockIdx.x, shift = a.dim <= 64 ? 3 : a.dim <= 128 ? 4 : 5, lanes = 1 << shift, perWarp = 32 >> shift;
-  int c = (threadIdx.x & (lanes - 1)) * VecLen, n = a.dim - c, col = head * a.kvHeads / a.heads * a.dim + c;
-  int64_t first = all.first + (int64_t)blockIdx.y * all.keysPerSplit;
-  int count = all.n - first < all.keysPerSplit ? (int)(all.n - first) : all.keysPerSplit;
-  Vec<T> q = load(all.q + head * a.dim + c, n);
-  float o[VecLen] = {}, top = NO_SCORE, sum = 0;
-  ROLLED for (int from = threadIdx.x / 32 * perWarp * Ahead; from < count; from += Threads / 32 * perWarp * Ahead) {
-    int key = from + (threadIdx.x % 32 >> shift) * Ahead;
-    const T *keys = all.keys.row(first + key) + col, *rows = all.values.row(first + key) + col;
-    Vec<T> k[Ahead], v[Ahead];
-    UNROLL for (int j = 0; j < Ahead; j++) {
-      k[j] = load(keys + j * all.keys.ld, key + j < count ? n : 0);
-      v[j] = load(rows + j * all.values.ld, key + j < count ? n : 0);
+  const Piece w = all.pieces[blockIdx.x];
+  const bool decode = all.decode;
+  const int group = a.heads / a.kvHeads, kvHead = decode ? blockIdx.y : blockIdx.y / group;
+  const int head = decode ? kvHead * group + blockIdx.z * N : blockIdx.y; // of the tile's first row
+  const Place own = {0, decode ? min(N, group - (int)blockIdx.z * N) : w.rows, 0};
+  const Keys<N, M> keys(a, {0, w.before + w.rows, w.before});
+  auto fetch = [&](typename A::Passing &to, int key, int which) {
+    A::fetch(to, Mat<const T>{cached(all, w, key, kvHead, which), a.dim}, a, {0, keys.end - key + key % PageRows, 0}, 0, key % PageRows);
+  };
+  A::fetch(q, Mat<const T>{all.q.row(w.row), decode ? a.dim : all.q.ld}, a, own, head, 0);
+  fetch(k, keys.first, 0);
+  typename A::Whole o = {};
+  float top[2] = {NO_SCORE, NO_SCORE}, sum[2] = {0, 0};
+  ROLLED for (int key = keys.first; key < keys.end; key += M) {
+    const bool edge = decode ? key + M > keys.end || w.before - key >= keys.reach : keys.edge(key);
+    A::arrive(k, false);
+    fetch(v, key, 1);
+    typename A::Scores s;
+    A::dots(s, q, k, a.dim);
+    bool strange = A::arrive(v, decode ? edge : keys.diagonal(key));
+    if (key + M < keys.end) fetch(k, key + M, 0);
+    A::score(s, a);
+    if (edge) A::template mask<-1>(s, {w.before + (decode ? 0 : row_of(0)) - key, w.before + (decode ? 0 : row_of(2)) - key}, {keys.reach, keys.reach}, -INFINITY);
+    float high[2] = {top[0], top[1]};
+    EACH_SCORE(M) high[i / 2] = fmaxf(high[i / 2], s[j][i]);
+    UNROLL for (int h = 0; h < 2; h++) {
+      high[h] = most4(high[h]);
+      float shrink = weight_of(top[h] - high[h]);
+      top[h] = high[h];
+      sum[h] *= shrink;
+      UNROLL for (int d = 0; d < D / 8; d++) o[d][2 * h] *= shrink, o[d][2 * h + 1] *= shrink;
     }
-    float s[Ahead] = {}, high = top;
-    UNROLL for (int j = 0; j < Ahead; j++)
-      EIGHT(i) s[j] = fmaf(q[i], k[j][i], s[j]);
-    UNROLL for (int apart = 1; apart < 32; apart *= 2)
-      if (apart < 8 || apart < lanes) {
-        UNROLL for (int j = 0; j < Ahead; j++) s[j] += __shfl_xor_sync(~0u, s[j], apart);
-      }
-    UNROLL for (int j = 0; j < Ahead; j++) {
-      s[j] *= a.scale;
-      if (a.cap != 0) s[j] = capped(s[j], a.cap);
-      s[j] = key + j < count ? s[j] : -INFINITY;
-      high = fmaxf(high, s[j]);
-    }
-    float shrink = weight_of(top - high);
-    top = high, sum *= shrink;
-    EIGHT(i) o[i] *= shrink;
-    UNROLL for (int j = 0; j < Ahead; j++) {
-      float weight = weight_of(s[j] - top);
-      sum += weight;
-      EIGHT(i) o[i] = fmaf(weight, v[j][i], o[i]);
-    }
+    EACH_SCORE(M) sum[i / 2] += s[j][i] = weight_of(s[j][i] - top[i / 2]);
+    A::add(o, s, v, 0, a.dim, strange);
   }
-  if (c == 0) tops[threadIdx.x >> shift] = top, sums[threadIdx.x >> shift] = sum;
-  EIGHT(i) values[threadIdx.x * VecLen + i] = o[i];
-  __syncthreads();
-  int d = threadIdx.x;
-  if (d >= a.dim) return;
-  Partial p = merge(Threads >> shift, [&](int g) { return Partial{values[g * lanes * VecLen + d], tops[g], sums[g]}; });
-  if (all.splits == 1) return put(all.o + head * a.dim + d, p.value / p.sum);
-  float *to = all.partial + (head * all.splits + blockIdx.y) * (a.dim + 2);
-  to[d] = p.value;
-  if (d == 0) to[a.dim] = p.top, to[a.dim + 1] = p.sum;
+  float part[2];
+  UNROLL for (int h = 0; h < 2; h++) {
+    float whole = sum4(sum[h]);
+    part[h] = 1 / whole;
+    int row = row_of(2 * h);
+    if (row < own.length && threadIdx.x % 4 == 0) all.lse.row(head)[w.row + row * (decode ? all.lse.ld : 1)] = top[h] + logarithm(whole);
+  }
+  A::write(Mat<T>{all.o.row(w.row), decode ? a.dim : all.o.ld}, o, part, q, a, own, head, 0);
 }
-BOTH(decode, Decode)
 
-// A block has a head, a thread one of its elements.
-template <class T> DEVICE void decode_merge(const Decode<T> &all) {
-  int dim = all.shape.dim, d = threadIdx.x;
-  if (d >= dim) return;
-  const float *partial = all.partial + blockIdx.x * all.splits * (dim + 2);
-  Partial p = merge(all.splits, [&](int split) {
-    const float *one = partial + split * (dim + 2);
-    return Partial{one[d], one[dim], one[dim + 1]};
-  });
-  put(all.o + blockIdx.x * dim + d, p.value / p.sum);
-}
-BOTH(decode_merge, Decode)
+#define PAGED(name, T, D, N, M) \
+  KERNEL(paged_##name, Paged<T>) { paged<D, N, M>(a); }
+
+PAGED(bf16_64, bf16, 64, 64, 64)
+PAGED(bf16_128, bf16, 128, 64, 64)
+PAGED(bf16_256, bf16, 256, 64, 32)
+PAGED(f32_64, float, 64, 32, 32)
+PAGED(f32_256, float, 256, 32, 16)

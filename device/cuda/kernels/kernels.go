@@ -7,7 +7,7 @@ import (
 )
 
 // Revision is part of the numeric class. It rises when a kernel's change gives other bits.
-const Revision = 2
+const Revision = 3
 
 //go:embed *.fatbin
 var files embed.FS

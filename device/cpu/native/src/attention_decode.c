@@ -1,4 +1,4 @@
-// Attention of one query over a cache.
+// Attention of one query over a cache, as earlier revisions compute it. Later ones have attention_row.c.
 #include "table.h"
 #include "lanes.h"
 
