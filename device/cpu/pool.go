@@ -72,15 +72,18 @@ func (p *pool) Run(n int, t kernel.Task) {
 	p.task, p.count = t, int64(n)
 	p.open.Store(int64(n))
 	p.left.Store(int64(n))
-	start := p.spinner.now()
-	if p.shortTasks >= shortTasksMin && p.spinner.contended(start) {
-		p.wakeAt = start + shortTask
+	var long time.Duration // from when on the task is a long one; 0: it is not timed
+	if p.spinner.contended() {
+		long = p.spinner.now() + shortTask
+	}
+	if long != 0 && p.shortTasks >= shortTasksMin {
+		p.wakeAt = long
 	} else {
 		p.wakeUp(n - 1)
 	}
 	p.drain(0)
 	p.await()
-	if p.shortTasks++; p.spinner.now()-start > shortTask {
+	if p.shortTasks++; long == 0 || p.spinner.now() > long {
 		p.shortTasks = 0
 	}
 	p.task, p.wakeAt = nil, 0

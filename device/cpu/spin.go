@@ -15,8 +15,9 @@ const (
 	awakeTime = 200 * time.Microsecond
 )
 
-// A gap of more than gapMin between two polls means that another thread had the processor. Then nobody spins for
-// backoffFactor times the gap, backoffMax at most: a heartbeat costs a few wake-ups, and a busy neighbour ends all spinning.
+// A gap of more than gapMin between two polls means that another thread had the processor. Its backoff is backoffFactor times
+// as long, backoffMax at most. A single gap, as heartbeats and hypervisors make them, has none. Nobody spins during the backoff of a gap
+// that follows another within twice that one's backoff, so a busy neighbour ends all spinning.
 const (
 	gapMin        = 250 * time.Microsecond
 	backoffFactor = 4
@@ -26,7 +27,8 @@ const (
 // spinner is how the threads of a pool wait for short times. They spin only on processors that nobody else wants.
 type spinner struct {
 	now   func() time.Duration // a monotonic clock
-	until atomic.Int64         // the time of that clock at which the backoff ends
+	until atomic.Int64         // the time of that clock at which the backoff ends; 0: there is none
+	wary  atomic.Int64         // a gap that begins before this time starts a backoff
 }
 
 func (s *spinner) init(threads int) {
@@ -37,23 +39,41 @@ func (s *spinner) init(threads int) {
 	}
 }
 
-// contended tells whether other threads have wanted the processors lately.
-func (s *spinner) contended(now time.Duration) bool { return int64(now) < s.until.Load() }
+// contended tells whether other threads have wanted the processors lately. It reads the clock only during a backoff.
+func (s *spinner) contended() bool {
+	until := s.until.Load()
+	if until == 0 {
+		return false
+	}
+	if int64(s.now()) < until {
+		return true
+	}
+	s.until.CompareAndSwap(until, 0)
+	return false
+}
+
+// lost notes that a thread had no processor from one time to another.
+func (s *spinner) lost(from, to time.Duration) {
+	backoff := min(backoffFactor*(to-from), backoffMax)
+	if int64(from) < s.wary.Swap(int64(to+2*backoff)) {
+		s.until.Store(int64(to + backoff))
+	}
+}
 
 // spin calls ready until it returns true, for up to awakeTime, and tells whether it did.
 func (s *spinner) spin(ready func() bool) bool {
-	start := s.now()
-	if s.contended(start) {
-		return ready()
+	if done := ready(); done || s.contended() {
+		return done
 	}
+	start := s.now()
 	for last := start; ; {
 		done := false
 		for i := 0; i < 32 && !done; i++ {
 			done = ready()
 		}
 		now := s.now()
-		if gap := now - last; gap > gapMin {
-			s.until.Store(int64(now + min(backoffFactor*gap, backoffMax)))
+		if now-last > gapMin {
+			s.lost(last, now)
 			return done
 		}
 		if done || now-start > awakeTime {

@@ -25,26 +25,33 @@ func TestAThreadThatLostItsProcessorStopsSpinningForAWhile(t *testing.T) {
 	if n := polls(0); n < int(awakeTime/time.Microsecond) {
 		t.Errorf("%d polls of a microsecond on a processor of its own, want those of %v", n, awakeTime)
 	}
+	for range 3 {
+		clock += 17 * time.Millisecond
+		if polls(2 * time.Millisecond); s.contended() {
+			t.Fatal("a gap of 2 ms in 19 starts a backoff")
+		}
+	}
+	clock += 15 * time.Millisecond
 	polls(2 * time.Millisecond)
 	clock += 7 * time.Millisecond
 	if n := polls(0); n != 1 {
-		t.Errorf("%d polls 7 ms after another thread ran for 2 ms, want 1", n)
+		t.Errorf("%d polls 7 ms after another thread ran for 2 ms again, want 1", n)
 	}
 	clock += 2 * time.Millisecond
 	if n := polls(time.Hour); n < 40 {
 		t.Errorf("%d polls after the backoff", n)
 	}
-	if clock += backoffMax; s.contended(clock) {
+	if clock += backoffMax; s.contended() {
 		t.Errorf("a process that was stopped for an hour backs off for more than %v", backoffMax)
 	}
 }
 
 func TestMoreThreadsThanProcessorsNeverSpin(t *testing.T) {
 	var s spinner
-	if s.init(runtime.GOMAXPROCS(0)); s.contended(s.now()) {
+	if s.init(runtime.GOMAXPROCS(0)); s.contended() {
 		t.Error("a thread for each processor does not spin")
 	}
-	if s.init(runtime.GOMAXPROCS(0) + 1); !s.contended(s.now() + 24*time.Hour) {
+	if s.init(runtime.GOMAXPROCS(0) + 1); !s.contended() {
 		t.Error("more threads than processors spin")
 	}
 }
@@ -52,6 +59,19 @@ func TestMoreThreadsThanProcessorsNeverSpin(t *testing.T) {
 type pieceFunc func(i, worker int)
 
 func (f pieceFunc) Piece(i, worker int) { f(i, worker) }
+
+func TestOnAQuietMachineATaskReadsNoClock(t *testing.T) {
+	p := &pool{workers: make([]poolWorker, 2)}
+	reads := 0
+	p.spinner.now = func() time.Duration { reads++; return time.Second }
+	p.spinner.until.Store(int64(time.Millisecond))
+	for range 10 {
+		p.Run(8, pieceFunc(func(int, int) {}))
+	}
+	if reads != 1 {
+		t.Errorf("the clock is read %d times, want once, to see that the backoff has ended", reads)
+	}
+}
 
 func TestOnABusyMachineWorkersAreWokenForLongTasksOnly(t *testing.T) {
 	var clock atomic.Int64
