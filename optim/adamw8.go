@@ -89,15 +89,20 @@ func newCode(signed bool) *Code {
 	for i := range values[1:] {
 		c.Middle[i+1] = (values[i] + values[i+1]) / 2
 	}
+	at := 0 // neighbours have nearly the same code; to search from 0 for each would add 30 ms to the start of every process
 	for i := range c.First {
 		bits := uint32(i) << 16
 		if bits>>31 == 1 {
 			bits |= 0xffff // the smallest negative number has all lower bits set
 		}
 		x := math.Float32frombits(bits)
-		for c.Middle[int(c.First[i])+1] < x {
-			c.First[i]++
+		for at > 0 && (x <= c.Middle[at] || math.IsNaN(float64(x))) {
+			at--
 		}
+		for c.Middle[at+1] < x {
+			at++
+		}
+		c.First[i] = uint8(at)
 	}
 	return c
 }
