@@ -57,16 +57,16 @@ func (p *Profiler) Report() (costs []Cost, wall float64) {
 
 // watch begins to measure an operation on s; the returned function ends the measurement.
 func (p *Profiler) watch(s device.Stream, op, shape string, flop, bytes float64) func() {
-	k := key{op, shape}
-	c := p.costs[k]
-	if c == nil {
-		c = &Cost{Op: op, Shape: shape}
-		p.costs[k] = c
-	}
 	began := time.Now()
 	return func() {
 		_ = s.Record().Wait() // the stream keeps the error for later calls
 		took := time.Since(began)
+		k := key{op, shape}
+		c := p.costs[k]
+		if c == nil {
+			c = &Cost{Op: op, Shape: shape}
+			p.costs[k] = c
+		}
 		p.host += took
 		c.Calls++
 		c.Seconds += took.Seconds()
@@ -161,9 +161,14 @@ func pairFlop(docs device.Docs, a device.AttnShape) float64 {
 func (p *Profiler) HeadLoss(s device.Stream, h device.HeadLossArgs, ws device.Buf) {
 	vocab, _ := h.W.Shape()
 	shape, flop := product(h.X.Rows, h.X.Cols, vocab)
+	products := 1.0
 	if !h.DX.IsZero() {
-		flop *= 3
+		products++
 	}
+	if !h.DW.IsZero() && h.Of == nil {
+		products++
+	}
+	flop *= products
 	defer p.watch(s, "HeadLoss", shape, flop, 0)()
 	p.Device.HeadLoss(s, h, ws)
 }

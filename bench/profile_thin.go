@@ -19,8 +19,8 @@ func (p *Profiler) LinearThin(s device.Stream, y, x device.Tensor, w device.Weig
 	if !ok {
 		return false
 	}
-	defer p.beside(s, "Linear and thin", y, x, thinFlop(thin))()
-	return d.LinearThin(s, y, x, w, e, thin, ws)
+	end := p.beside(s, "Linear and thin", y, x, thinFlop(thin))
+	return end(d.LinearThin(s, y, x, w, e, thin, ws))
 }
 
 // LinearDXThin implements [device.ThinSums], if the measured device does.
@@ -29,8 +29,8 @@ func (p *Profiler) LinearDXThin(s device.Stream, dx, dy device.Tensor, w device.
 	if !ok {
 		return false
 	}
-	defer p.beside(s, "LinearDX and thin", dx, dy, thinFlop(thin))()
-	return d.LinearDXThin(s, dx, dy, w, thin, ws)
+	end := p.beside(s, "LinearDX and thin", dx, dy, thinFlop(thin))
+	return end(d.LinearDXThin(s, dx, dy, w, thin, ws))
 }
 
 // LinearLow implements [device.LowRanks], if the measured device does.
@@ -39,8 +39,8 @@ func (p *Profiler) LinearLow(s device.Stream, y, x device.Tensor, w device.Weigh
 	if !ok {
 		return false
 	}
-	defer p.beside(s, "Linear and adapters", y, x, lowFlop(low))()
-	return d.LinearLow(s, y, x, w, e, low, ws)
+	end := p.beside(s, "Linear and adapters", y, x, lowFlop(low))
+	return end(d.LinearLow(s, y, x, w, e, low, ws))
 }
 
 // LinearDXLow implements [device.LowRanks], if the measured device does.
@@ -49,8 +49,8 @@ func (p *Profiler) LinearDXLow(s device.Stream, dx, dy device.Tensor, w device.W
 	if !ok {
 		return false
 	}
-	defer p.beside(s, "LinearDX and adapters", dx, dy, lowFlop(low))()
-	return d.LinearDXLow(s, dx, dy, w, low, ws)
+	end := p.beside(s, "LinearDX and adapters", dx, dy, lowFlop(low))
+	return end(d.LinearDXLow(s, dx, dy, w, low, ws))
 }
 
 // LinearDWs implements [device.LowRanks]. It is called only where the measured device does.
@@ -63,10 +63,16 @@ func (p *Profiler) LinearDWs(s device.Stream, list []device.WeightGrad, seq int,
 	p.Device.(device.LowRanks).LinearDWs(s, list, seq, ws)
 }
 
-// beside is watch for a product to which smaller ones are added.
-func (p *Profiler) beside(s device.Stream, op string, out, left device.Tensor, smaller float64) func() {
+// beside is watch for a product to which smaller ones are added. One that the device declines does not count.
+func (p *Profiler) beside(s device.Stream, op string, out, left device.Tensor, smaller float64) func(done bool) bool {
 	shape, flop := product(left.Rows, left.Cols, out.Cols)
-	return p.watch(s, op, shape, flop+smaller, 0)
+	end := p.watch(s, op, shape, flop+smaller, 0)
+	return func(done bool) bool {
+		if done {
+			end()
+		}
+		return done
+	}
 }
 
 func lowFlop(low []device.Low) (flop float64) {

@@ -124,6 +124,8 @@ class Bench:
 
     def limit(self, peak, path, precision):
         """Flop a second of the fastest instructions that a path may use, as Peak.Limit in package bench."""
+        if path == "avx2":
+            return peak["halfFlops"]
         base, high = path.removesuffix("-high"), path.endswith("-high")
         bf16 = peak["tileFlops"] if base == "amx-bf16" else max(peak["f32Flops"], peak["pairFlops"])
         if high:
