@@ -349,10 +349,10 @@ func (m *Model) productForms() device.Forms {
 }
 
 // repacksForMany tells whether every step would make packed copies of the matrices anew, and each product has so many rows
-// that it can as well pack them itself. ADR 0017 has the times. In F32 they are longer.
+// that it can as well pack them itself. ADRs 0017 and 0074 have the times.
 func (m *Model) repacksForMany() bool {
 	frozen := m.opt.Adapter.Enabled() || m.opt.Base
-	return !m.opt.ForwardOnly && !frozen && m.opt.DType == device.BF16 && m.rows() >= device.BlockRows
+	return !m.opt.ForwardOnly && !frozen && m.rows() >= device.BlockRows
 }
 
 // newLayerWeight makes a weight of a layer's matrix. No backward comes to the layers before the first one with trained

@@ -13,6 +13,19 @@ type geometry struct {
 	rowsMax int  // rows of a piece
 	leftMax int  // elements of the left operand that are packed at once, so that they stay in L2
 	across  bool // gradients are computed by across
+
+	// streams: the left operand alone has to stay in L2. The kernel fetches each slice of the right one during the slice before, from a
+	// packed form or from a weight's rows alike, and sums from wherever they are.
+	streams bool
+}
+
+// forRows is the geometry of a product with m rows: the fewer they are, the more of their terms fit into the cache.
+func (g geometry) forRows(m int) geometry {
+	if g.streams {
+		g.kWhole = min(g.kWhole, max(g.kSlice, g.leftMax/min(roundUp(m, g.mr), g.rowsMax)))
+		g.kChunk = g.kWhole
+	}
+	return g
 }
 
 // panelsMax is the largest number of panels in a piece if k takes several chunks, so that their sums stay in L2.
@@ -31,22 +44,23 @@ func (g geometry) slices(k int) (length int) {
 
 // cut says how an output [m, n] is cut into pieces. It changes no bit.
 type cut struct {
+	g           geometry
 	m, n        int
 	groupRows   int // rows in a piece, a multiple of mr except in the last piece
 	groups      int
 	blockPanels int // panels in a piece
 	blocks      int
 
-	leftBytes, rightBytes, sumBytes int // scratch of one worker
+	leftBytes, rightBytes, sumBytes int // scratch of one worker; the right operand's is a slice of a panel, and half of one
 }
 
-// newCut makes about four times as many pieces as there are workers, because a core may be busy with something else. It
+// newCut makes several times as many pieces as there are workers, because a core may be busy with something else. It
 // cuts rows into as many groups as fit into the cache, or as there are workers: every worker packs the left operand of
 // its group. If that is done chunk by chunk, every piece packs it again, so pieces are larger.
 func newCut(e engine, m, n, k, workers int) cut {
-	g := e.geometry()
+	g := e.geometry().forRows(m)
 	length, terms, rows := g.chunk(k)
-	c := cut{m: m, n: n, groups: (m + rows - 1) / rows, blocks: 1}
+	c := cut{g: g, m: m, n: n, groups: (m + rows - 1) / rows, blocks: 1}
 	for c.groups < workers && m/(c.groups+1) >= 96 {
 		c.groups++
 	}
@@ -56,21 +70,35 @@ func newCut(e engine, m, n, k, workers int) cut {
 			c.blocks++
 		}
 	} else if workers > 1 {
-		c.blocks = min((4*workers+c.groups-1)/c.groups, (panels(n)+3)/4)
+		c.blocks = min(c.blocksFor(workers), (panels(n)+3)/4)
+		if g.streams {
+			c.blocks = min(c.blocksFor(workers), panels(n))
+		}
 	}
 	return c.sized(e, k, length, terms)
+}
+
+// blocksFor is into how many pieces a group is cut whose left operand is packed once. A worker that runs out of pieces waits for half
+// of one; streaming engines lose nothing by small ones.
+func (c cut) blocksFor(workers int) int {
+	each := 4
+	if c.g.streams {
+		each = 24
+	}
+	return (each*workers + c.groups - 1) / c.groups
 }
 
 // newCutOfRows cuts an output whose right operand is packed panel by panel: each panel meets as many rows as fit into the
 // cache, so workers share columns.
 func newCutOfRows(e engine, m, n, k, workers int) cut {
-	length, terms, rows := e.geometry().chunk(k)
+	g := e.geometry().forRows(m)
+	length, terms, rows := g.chunk(k)
 	if terms < k {
 		return newCut(e, m, n, k, workers)
 	}
-	c := cut{m: m, n: n, groups: (m + rows - 1) / rows, blocks: 1}
+	c := cut{g: g, m: m, n: n, groups: (m + rows - 1) / rows, blocks: 1}
 	if workers > 1 {
-		c.blocks = min((4*workers+c.groups-1)/c.groups, panels(n))
+		c.blocks = min(c.blocksFor(workers), panels(n))
 	}
 	return c.sized(e, k, length, terms)
 }
@@ -79,7 +107,7 @@ func newCutOfRows(e engine, m, n, k, workers int) cut {
 func newCutAcross(e engine, m, n, k, workers int) cut {
 	length, terms, _ := e.geometry().chunk(k)
 	wide := min(panelsMax, max(1, 768<<10/(roundUp(k, 32)*32*e.wideSize())))
-	c := cut{m: m, n: n, groups: (m + 255) / 256, blocks: (panels(n) + wide - 1) / wide}
+	c := cut{g: e.geometry(), m: m, n: n, groups: (m + 255) / 256, blocks: (panels(n) + wide - 1) / wide}
 	for workers > 1 && c.groups*c.blocks < 4*workers && m/(c.groups+1) >= 64 {
 		c.groups++
 	}
@@ -95,10 +123,13 @@ func (c cut) sized(e engine, k, length, terms int) cut {
 	c.blocks = (panels(c.n) + c.blockPanels - 1) / c.blockPanels
 
 	c.leftBytes = roundUp(c.groupRows*terms*e.leftSize(), 64)
-	c.rightBytes = length * 32 * 4
+	c.rightBytes = length * (32 + 16) * 4
 	c.sumBytes = max(c.groupRows, 32*panelsMax) * 32 * 4
 	if terms < k {
 		c.sumBytes = c.groupRows * c.blockPanels * 32 * 4
+		if c.g.streams { // a shorter block of a gradient may fit at once
+			c.leftBytes = roundUp(c.groupRows*min(c.g.kWhole, roundUp(k, length))*e.leftSize(), 64)
+		}
 	}
 	return c
 }
@@ -124,15 +155,18 @@ func (c cut) bytes(workers int) int64 {
 
 // scratchBound is enough scratch memory for every product of at most m rows, n columns and k terms. It never falls
 // when a size grows. The sizes of newCut do: fewer rows may be cut into taller groups, and fewer terms into longer
-// slices.
+// slices. It is the same whatever the caches, so a plan holds on every machine of a path.
 func scratchBound(e engine, m, n, k, workers int) int64 {
 	g := e.geometry()
+	if g.streams {
+		g = streaming(l2Max)
+	}
 	c := cut{groupRows: min(roundUp(m, g.mr), roundUp(g.rowsMax, g.mr))}
 	length := min(roundUp(k, max(g.kUnit, g.kStep)), roundUp(g.kSlice, g.kUnit))
 	c.leftBytes = roundUp(min(c.groupRows*min(roundUp(k, length), g.kWhole), g.leftMax)*e.leftSize(), 64)
-	c.rightBytes = length * 32 * 4
+	c.rightBytes = length * (32 + 16) * 4
 	c.sumBytes = max(c.groupRows, 32*panelsMax) * 32 * 4
-	if k > g.kWhole-length { // shorter sums fit into one chunk, whatever their slices
+	if k > g.kWhole-length || g.streams && k > g.kSlice { // shorter sums fit into one chunk, whatever their slices
 		c.sumBytes = max(c.sumBytes, c.groupRows*min(panels(n), panelsMax)*32*4)
 	}
 	return c.bytes(workers)

@@ -6,7 +6,9 @@ import "testing"
 // memory for many rows has to be enough for fewer.
 func TestScratchForManyRowsDoesForFewer(t *testing.T) {
 	shapes := [][2]int{{49152, 576}, {576, 49152}, {576, 576}, {3072, 576}, {576, 1536}, {67, 39}, {8192, 2048}, {33, 5000}}
-	for name, e := range map[string]engine{"f32": vector{}, "bf16 as f32": vector{bf16: true}, "tiles": tiles{}} {
+	for name, e := range map[string]engine{
+		"f32": vector{l2: 1 << 20}, "f32, large cache": vector{l2: l2Max}, "bf16 as f32, small cache": vector{bf16: true}, "tiles": tiles{},
+	} {
 		for _, workers := range []int{1, 2, 3, 4, 8, 16} {
 			for _, s := range shapes {
 				n, k := s[0], s[1]

@@ -47,6 +47,10 @@ type product struct {
 	out       uintptr // where the sums will be stored if this call completes them, else 0
 	outStride int     // bytes from one row to the next
 
+	following region         // where the engine streams: the right operand of the next call, in place of next
+	half      unsafe.Pointer // room for half of b, or nil
+	narrow    bool           // no more than 16 columns matter
+
 	across     int  // on tiles: a is one panel of rows, and b is so many panels of columns
 	panelBytes int  // from one of them to the next; next is then 32 rows that lie nextStep bytes apart
 	leftRow    int  // not 0: a is not packed, and its rows lie so many bytes apart
@@ -57,6 +61,12 @@ type product struct {
 	moreSteps    int
 
 	store native.GemmStoreArgs // what becomes of the sums if this call completes them, in engines that do it on the way
+}
+
+// region is rows of memory. It may lie beyond the end of its buffer.
+type region struct {
+	at              uintptr
+	rows, bytes, ld int // bytes of a row, and from one to the next
 }
 
 func flag(b bool) int64 {
@@ -74,14 +84,23 @@ func flag(b bool) int64 {
 type vector struct {
 	bf16 bool
 	set  native.ISA
+	l2   int // bytes of a core's second cache; 0: unknown
 }
 
-// Fewer rows of more terms are fastest: their sums need no more room than one panel, and a worker packs them once.
-func (v vector) geometry() geometry {
-	return geometry{mr: 12, kUnit: 1, kStep: 16, kSlice: 256, kWhole: 3072, kChunk: 2048, rowsMax: 264, leftMax: 264 * 1024}
+// The sizes of L2 for which blocks are made. An unknown one counts as the smallest.
+const (
+	l2Min = 256 << 10
+	l2Max = 2 << 20
+)
+
+func (v vector) geometry() geometry { return streaming(min(max(v.l2, l2Min), l2Max)) }
+
+// streaming is the geometry for a second cache of l2 bytes. The left operand takes five eighths of it.
+func streaming(l2 int) geometry {
+	return geometry{mr: 12, kUnit: 1, kStep: 16, kSlice: 256, kWhole: 3072, kChunk: 2048, rowsMax: 264, leftMax: l2 / 8 * 5 / 4, streams: true}
 }
 
-func (v vector) stores() bool { return v.set == native.AVX512 }
+func (vector) stores() bool { return true }
 
 func (vector) readsLeft(kernel.Matrix) bool { return false }
 
@@ -110,16 +129,14 @@ func (v vector) packRight(dst, src unsafe.Pointer, ld, cols, k int) {
 }
 
 func (v vector) packRightRows(dst, src unsafe.Pointer, ld, cols, k int) {
-	if !v.bf16 {
-		packRows(v, dst, src, ld, cols, k)
-		return
-	}
-	native.F32PackRight(&native.F32PackRightArgs{Src: src, Dst: dst, LD: int64(ld), Cols: int64(cols), K: int64(k), Transposed: 1}, v.set)
+	native.F32PackRight(&native.F32PackRightArgs{Src: src, Dst: dst, LD: int64(ld), Cols: int64(cols), K: int64(k),
+		Transposed: 1, Bf16: flag(v.bf16)}, v.set)
 }
 
 func (v vector) multiply(m product) {
-	w := &m.store
-	native.GemmF32(&native.GemmF32Args{A: m.a, B: m.b, S: m.s, Next: uint64(m.next), NextBytes: int64(m.nextBytes), NextStep: int64(m.nextStep),
+	w, next := &m.store, m.following
+	native.GemmF32(&native.GemmF32Args{A: m.a, B: m.b, S: m.s, Half: m.half, Narrow: flag(m.narrow),
+		Next: uint64(next.at), NextRows: int64(next.rows), NextLines: int64((int(next.at%64) + next.bytes + 63) / 64), NextLD: int64(next.ld),
 		Out: uint64(m.out), OutStride: int64(m.outStride), K: int64(m.k), Panels: int64((m.rows + 11) / 12), Rows: int64(m.rows), Acc: flag(m.acc),
 		To: w.Out, LDTo: w.LDOut, Bias: w.Bias, BiasBf16: w.BiasBf16, Add: w.Add, LDAdd: w.LDAdd, Cols: w.Cols, Bf16: w.Bf16}, v.set)
 }

@@ -16,7 +16,7 @@
 //	    for each panel                     // 32 columns
 //	      for each slice of the chunk      // the part of the panel that fits in L1
 //	        multiply into scratch          // f32, in L2
-//	      store after the last chunk       // bias, add, conversion; the kernel does it for tiles and f32 on AVX-512
+//	      store after the last chunk       // bias, add, conversion; the kernel does it, except with pairs
 //
 // On tiles, whole rows of the left operand are read where they are if there are few panels, gradients are computed 32 rows at
 // a time for all panels (see across), and large outputs go to memory past the caches.
@@ -84,7 +84,7 @@ func New(path string) (*Products, error) {
 		switch {
 		case e.path != path:
 		case e.has(have):
-			return &Products{f32: e.f32, bf16: e.bf16, rounds: path != "amx-bf16"}, nil
+			return &Products{f32: withCache(e.f32, native.L2Bytes()), bf16: withCache(e.bf16, native.L2Bytes()), rounds: path != "amx-bf16"}, nil
 		case have.AMXRefused != "" && strings.HasPrefix(path, "amx"):
 			return nil, fmt.Errorf("gemm: path %s cannot run: %s", path, have.AMXRefused)
 		default:
@@ -92,6 +92,15 @@ func New(path string) (*Products, error) {
 		}
 	}
 	return nil, fmt.Errorf("gemm: no products for path %q", path)
+}
+
+// withCache is an engine whose blocks follow from a second cache of l2 bytes, if they can.
+func withCache(e engine, l2 int) engine {
+	if v, ok := e.(vector); ok {
+		v.l2 = l2
+		return v
+	}
+	return e
 }
 
 func (g *Products) engine(dt device.DType) engine {

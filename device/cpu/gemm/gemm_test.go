@@ -275,7 +275,7 @@ func TestAWeightThatIsPackedForOneProductGivesTheSameBits(t *testing.T) {
 				if err := got.equalBits(want); err != nil {
 					t.Errorf("%s %v %v: %v", path, dt, s, err)
 				}
-				if packed := h.g.task.rightLd == 0; packed == h.g.engine(dt).readsRows() {
+				if packed := h.g.task.rightLd == 0; packed == h.g.engine(dt).geometry().streams {
 					t.Errorf("%s %v %v: packed for the product: %v", path, dt, s, packed)
 				}
 			}

@@ -51,6 +51,7 @@ type piece struct {
 	terms        int            // of the block
 	rightK       int            // k of a panel of right, with its padding
 	a, b, s      unsafe.Pointer // scratch memory
+	half         unsafe.Pointer // for half of a slice of the right operand
 	length       int            // length of a slice
 	chunk        int
 	leftRow      int  // not 0: the left operand is not packed, and its rows lie so many bytes apart
@@ -71,7 +72,7 @@ const readPanels = 32
 // Piece computes a piece.
 func (t *task) Piece(_, worker int) {
 	c := &t.cut
-	p := piece{task: t, g: t.engine.geometry()}
+	p := piece{task: t, g: c.g}
 	group, block, again := t.turns.take(worker, c.blocks)
 	p.r0 = group * c.groupRows
 	p.rows = min(c.groupRows, c.m-p.r0)
@@ -79,6 +80,7 @@ func (t *task) Piece(_, worker int) {
 	p.j1 = min(p.j0+c.blockPanels, panels(c.n))
 	p.a = unsafe.Add(t.scratch, worker*t.workerBytes)
 	p.b = unsafe.Add(p.a, c.leftBytes)
+	p.half = unsafe.Add(p.b, c.rightBytes/3*2)
 	p.s = unsafe.Add(p.b, c.rightBytes)
 	p.rightElement, p.stores = t.engine.rightSize(), t.engine.stores() && len(t.thin) == 0
 	if t.wide {
@@ -181,6 +183,9 @@ func (p *piece) panel(j, first, end int) unsafe.Pointer {
 			}
 		}
 		p.slice(&m, j, k)
+		if p.g.streams {
+			m.following, m.half, m.narrow = p.following(j, k, first, end), p.half, p.stores && p.cut.n-j*32 <= 16
+		}
 		if p.tail != nil && p.k0+end == p.k1 && k+p.length >= end {
 			p.multiplyWithTails(m, j)
 			continue
@@ -205,6 +210,29 @@ func (p *piece) slice(m *product, j, k int) {
 	}
 	rows := small{p: p.right, ld: p.rightLd, rows: p.rightRows, columns: p.cut.n}
 	m.b = rows.panel(p.engine, j, k, min(m.k, p.terms-k), p.b) // which fills up to whole units
+}
+
+// following is the part of the right operand that is read after the slice of panel j that begins with term k, in the chunk
+// [first, end). After the last slice of a piece, a worker mostly goes on with the next panel.
+func (p *piece) following(j, k, first, end int) region {
+	switch k += p.length; {
+	case k < end:
+	case j+1 < p.j1:
+		j, k = j+1, first
+	case end < p.terms:
+		j, k = p.j0, end
+	default:
+		j, k = (j+1)%panels(p.cut.n), 0
+	}
+	n, size := min(p.length, p.terms-k), p.rightElement
+	switch at := uintptr(p.right); {
+	case p.rightLd == 0:
+		return region{at + uintptr((j*p.rightK+k)*32*size), 1, n * 32 * size, 0}
+	case p.rightRows:
+		return region{at + uintptr((j*32*p.rightLd+k)*size), 32, n * size, p.rightLd * size}
+	default:
+		return region{at + uintptr((k*p.rightLd+j*32)*size), n, 32 * size, p.rightLd * size}
+	}
 }
 
 // output describes what becomes of the sums of panel j.

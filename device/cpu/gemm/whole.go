@@ -31,7 +31,7 @@ func (t *wholeTask) Piece(i, _ int) {
 
 // wholeBytes is the workspace in which dy·W packs a weight of so many rows and columns that has no copy.
 func wholeBytes(e engine, forms device.Forms, rows, cols int) int64 {
-	if e.readsRows() || forms&device.FormFrugal == 0 {
+	if e.geometry().streams || forms&device.FormFrugal == 0 {
 		return 0
 	}
 	return formBytes(e, cols, rows)
@@ -41,7 +41,7 @@ func wholeBytes(e engine, forms device.Forms, rows, cols int) int64 {
 // every panel again. For x·Wᵀ, whose rows have to be transposed, that takes as long or longer. It returns the rest of the workspace.
 func (g *Products) packWhole(p kernel.Pool, ws []byte) []byte {
 	t := &g.task
-	if t.rightLd == 0 || t.rightRows || t.cut.groups == 1 || t.engine.readsRows() {
+	if t.rightLd == 0 || t.rightRows || t.cut.groups == 1 || t.cut.g.streams {
 		return ws
 	}
 	n, before := formBytes(t.engine, t.cut.n, t.k), t.cut

@@ -13,22 +13,22 @@ enum { MR = 12, NR = 32 };
 // s (+)= a·b. An element is summed from zero over k, ascending, by fused
 // multiply-adds, and then added to s or stored there.
 struct gemm_f32 {
-  const float *a;      // [panels][k][12]
+  const float *a;      // as F32PackLeft makes it
   const float *b;      // [k][32], aligned to 64 bytes
   float *s;            // [panels·12][32], aligned to 64 bytes
+  float *half;         // AVX2: room for [k][16], aligned to 64 bytes, or null
   uint64_t next;       // address of what the next call will read, to be prefetched
-  int64_t next_bytes;  // of it
-  int64_t next_step;   // bytes from line to line of it
-  uint64_t out;        // address of the output's 32 columns if s is complete after this
-  // call, else 0; prefetched
+  int64_t next_rows;   // of it
+  int64_t next_lines;  // cache lines in each of these rows
+  int64_t next_ld;     // bytes from row to row
+  uint64_t out;        // address of the output's 32 columns if s is complete after this call, else 0; prefetched
   int64_t out_stride;  // from row to row, in bytes
   int64_t k;
   int64_t panels;
-  int64_t rows;  // that matter: of one panel with no more than four, the others are left out
-  int64_t acc;   // 1: add to s, 0: overwrite it
-  // What becomes of s if it is complete after this call, in the terms of gemm_store; to is null if nothing does. On AVX-512
-  // alone: with AVX2 it is no faster.
-  void *to;
+  int64_t rows;    // that matter; the others may be left out
+  int64_t narrow;  // 1: only the first 16 columns matter
+  int64_t acc;     // 1: add to s, 0: overwrite it
+  void *to;        // the output, if s is complete after this call, else null; the fields from here on are those of gemm_store
   const void *bias;
   const void *add;
   int64_t ld_to;
@@ -38,17 +38,37 @@ struct gemm_f32 {
   int64_t bias_bf16;
 };
 
+// write writes the output of up to n rows whose sums are at s.
+AVX512 static __attribute__((noinline)) void write(const struct gemm_f32 *p, const float *s, int64_t n) {
+  const struct output to = {p->to, p->bias, p->add, p->ld_to, p->ld_add, p->cols, p->bf16, p->bias_bf16};
+  const int64_t row = (s - p->s) / NR, left = p->rows - row;
+  write_output(&to, s, row, left < n ? left : n, 0);
+}
+
+// fetch brings what the next call will read into L2, a few lines at a time: many at once would fill the queue of loads, and
+// the multiply-adds would wait for memory.
+struct fetch {
+  const char *row;
+  int64_t at, bytes, ld;  // of a row: the next line, all of them, and the distance to the next row
+  int64_t left, each;     // lines in all, and in one call of fetch_some
+};
+
+AVX512 INLINE struct fetch fetch_in(const struct gemm_f32 *p, int64_t calls) {
+  const int64_t lines = p->next_rows * p->next_lines;
+  return (struct fetch){(const char *)p->next, 0, 64 * p->next_lines, p->next_ld, lines, calls > 0 ? (lines + calls - 1) / calls : 0};
+}
+
+AVX512 INLINE void fetch_some(struct fetch *f) {
+  for (int64_t i = f->each; i > 0 && f->left > 0; i--, f->left--) {
+    _mm_prefetch(f->row + f->at, _MM_HINT_T1);
+    if ((f->at += 64) == f->bytes) f->at = 0, f->row += f->ld;
+  }
+}
+
 #ifdef SKEIN_AVX2
 #include "f32_avx2.h"
 KERNEL(BOTH, gemm_f32) { gemm_avx2(p); }
 #else
-// write writes the output of the panel of rows whose sums are at s.
-AVX512 static __attribute__((noinline)) void write(const struct gemm_f32 *p, const float *s) {
-  const struct output to = {p->to, p->bias, p->add, p->ld_to, p->ld_add, p->cols, p->bf16, p->bias_bf16};
-  const int64_t row = (s - p->s) / NR, left = p->rows - row;
-  write_output(&to, s, row, left < MR ? left : MR, 0);
-}
-
 // few multiplies four rows of one panel. Generation takes one row at a time.
 AVX512 INLINE void few(const struct gemm_f32 *p) {
   const float *a = p->a, *b = p->b;
@@ -66,7 +86,7 @@ AVX512 INLINE void few(const struct gemm_f32 *p) {
     float *to = p->s + 16 * i;
     _mm512_store_ps(to, p->acc ? _mm512_add_ps(_mm512_load_ps(to), c[i]) : c[i]);
   }
-  if (p->to) write(p, p->s);
+  if (p->to) write(p, p->s, MR);
 }
 
 KERNEL(BOTH, gemm_f32) {
@@ -76,11 +96,9 @@ KERNEL(BOTH, gemm_f32) {
   }
   const float *a = p->a;
   float *s = p->s;
-  const char *next = (const char *)p->next;
   const char *out = (const char *)p->out;
   const int64_t k = p->k, acc = p->acc;
-  const int64_t chunks = (k + 7) / 8;
-  const int64_t lines = p->panels * chunks > 0 ? (p->next_bytes / 64 + p->panels * chunks - 1) / (p->panels * chunks) : 0;
+  struct fetch next = fetch_in(p, p->panels * ((k + 7) / 8));
   for (int64_t n = p->panels; n > 0; n--) {
     const float *b = p->b;
     const float *sums = s;
@@ -93,10 +111,8 @@ KERNEL(BOTH, gemm_f32) {
     c##i##_0 = _mm512_fmadd_ps(t, b0, c##i##_0);   \
     c##i##_1 = _mm512_fmadd_ps(t, b1, c##i##_1);   \
   }
-    // What comes is fetched a little in every eight steps: many at once would fill the
-    // queue of loads, and the multiply-adds would wait for memory.
     for (int64_t left = k; left > 0;) {
-      for (int64_t i = 0; i < lines; i++, next += p->next_step) _mm_prefetch(next, _MM_HINT_T1);
+      fetch_some(&next);
       if (ahead > 0) {
         ahead--;
         _mm_prefetch((const char *)sums, _MM_HINT_T0);
@@ -128,11 +144,10 @@ KERNEL(BOTH, gemm_f32) {
   _mm512_store_ps(s + i * NR, c##i##_0);    \
   _mm512_store_ps(s + i * NR + 16, c##i##_1);
     ROWS(STORE)
-    if (p->to) write(p, s);
+    if (p->to) write(p, s, MR);
     s += MR * NR;
   }
 }
-#endif
 
 // pack_rows: src [rows][k] → panels [k][12]; rows beyond the last become zero.
 AVX512 INLINE void pack_rows(const void *src, int64_t ld, int64_t rows, int64_t k, float *dst, int bf) {
@@ -172,10 +187,35 @@ AVX512 INLINE void pack_cols(const void *src, int64_t ld, int64_t rows, int64_t 
     _mm512_mask_storeu_ps(dst, lanes, load(src, kk * ld + r, m, bf));
 }
 
+// pack_right_rows: src [cols][k] → a panel [k][32] with zero columns behind. bf16 is transposed as dwords of two terms
+// each: half the shuffles that single elements would take.
+AVX512 INLINE void pack_right_rows(const void *src, int64_t ld, int64_t cols, int64_t k, float *dst, int bf) {
+  const __m512i high = _mm512_set1_epi32((int)0xffff0000u);
+  for (int64_t c = 0; c < NR; c += 16) {
+    for (int64_t kk = 0; kk < k; kk += bf ? 32 : 16) {
+      __m512i r[16];
+      for (int i = 0; i < 16; i++) {
+        const int64_t at = (c + i) * ld + kk;
+        if (c + i >= cols) r[i] = _mm512_setzero_si512();
+        else if (bf) r[i] = _mm512_maskz_loadu_epi16(head32(k - kk), (const uint16_t *)src + at);
+        else r[i] = _mm512_maskz_loadu_epi32(head16(k - kk), (const float *)src + at);
+      }
+      transpose16(r);
+      float *to = dst + kk * NR + c;
+      for (int i = 0; i < 16; i++, to += bf ? 2 * NR : NR) {
+        if (!bf && kk + i < k) _mm512_store_si512(to, r[i]);
+        if (bf && kk + 2 * i < k) _mm512_store_si512(to, _mm512_slli_epi32(r[i], 16));
+        if (bf && kk + 2 * i + 1 < k) _mm512_store_si512(to + NR, _mm512_and_si512(r[i], high));
+      }
+    }
+  }
+}
+#endif
+
 // F32PackLeft packs the left operand of GemmF32.
 struct f32_pack_left {
   const void *src;
-  float *dst;         // [⌈rows/12⌉][k][12]
+  float *dst;         // [⌈rows/12⌉][k][12]; for AVX2 [⌈rows/6⌉][k][6]
   int64_t ld;         // of src, in elements
   int64_t rows;       // of the product
   int64_t k;
@@ -200,7 +240,7 @@ struct f32_pack_right {
   int64_t ld;
   int64_t cols;
   int64_t k;
-  int64_t transposed;  // 1: src is [cols][k], of bf16
+  int64_t transposed;  // 1: src is [cols][k]
   int64_t bf16;
 };
 
@@ -212,31 +252,17 @@ AVX512 INLINE void pack_right(const void *src, int64_t ld, int64_t cols, int64_t
   }
 }
 
-// pack_right_rows transposes 16 rows of bf16 at a time, as dwords of two terms each: half the
-// shuffles that single elements would take.
-AVX512 INLINE void pack_right_rows(const uint16_t *src, int64_t ld, int64_t cols, int64_t k, float *dst) {
-  const __m512i high = _mm512_set1_epi32((int)0xffff0000u);
-  for (int64_t c = 0; c < NR; c += 16) {
-    for (int64_t kk = 0; kk < k; kk += 32) {
-      const __mmask32 m = head32(k - kk);
-      __m512i r[16];
-      for (int i = 0; i < 16; i++) {
-        r[i] = c + i < cols ? _mm512_maskz_loadu_epi16(m, src + (c + i) * ld + kk) : _mm512_setzero_si512();
-      }
-      transpose16(r);
-      float *to = dst + kk * NR + c;
-      for (int i = 0; i < 16; i++, to += 2 * NR) {
-        if (kk + 2 * i < k) _mm512_store_ps(to, _mm512_castsi512_ps(_mm512_slli_epi32(r[i], 16)));
-        if (kk + 2 * i + 1 < k) _mm512_store_ps(to + NR, _mm512_castsi512_ps(_mm512_and_si512(r[i], high)));
-      }
-    }
-  }
-}
-
 KERNEL(BOTH, f32_pack_right) {
-  if (p->transposed) pack_right_rows(p->src, p->ld, p->cols, p->k, p->dst);
-  else if (p->bf16) pack_right(p->src, p->ld, p->cols, p->k, p->dst, 1);
-  else pack_right(p->src, p->ld, p->cols, p->k, p->dst, 0);
+  if (p->transposed) {
+    if (p->bf16) pack_right_rows(p->src, p->ld, p->cols, p->k, p->dst, 1);
+    else pack_right_rows(p->src, p->ld, p->cols, p->k, p->dst, 0);
+  } else if (p->cols == NR) {  // without masks
+    if (p->bf16) pack_right(p->src, p->ld, NR, p->k, p->dst, 1);
+    else pack_right(p->src, p->ld, NR, p->k, p->dst, 0);
+  } else {
+    if (p->bf16) pack_right(p->src, p->ld, p->cols, p->k, p->dst, 1);
+    else pack_right(p->src, p->ld, p->cols, p->k, p->dst, 0);
+  }
 }
 
 // weight_cols: src [rows][k] → columns col… of panels [k][32]; a lane is written iff its column

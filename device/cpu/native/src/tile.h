@@ -121,9 +121,10 @@ HELPER AVX512 void tile_panel(float *dst, i64 dp, const void *src, i64 ld, i64 n
 }
 
 // A block of products is 8 rows by 32 columns: 16 sums, 2 vectors and a broadcast. AVX2 has half the
-// registers of half the size, so there it is 4 rows by 16 columns; each sum is the same. With blocks of 8 by
-// 32 it spilled, and attention did 15 to 25 GF/s on a core where it does now what docs/adr/0016 says.
+// registers of half the size, so there it is 4 rows by 16 columns, or 6 where no diagonal cuts its sums short (see strip);
+// each sum is the same.
 #ifdef SKEIN_AVX2
+#include "strip_avx2.h"
 enum { BLOCK_ROWS = 4, BLOCK_COLS = 16 };
 #define BLOCK(X) X(0) X(1) X(2) X(3)
 #else
@@ -135,6 +136,12 @@ enum { BLOCK_ROWS = 8, BLOCK_COLS = 32 };
 // that matters are left out.
 HELPER AVX512 void tile_scores(float *t, const float *rows, const float *panel, i64 dp, i64 n,
                                enum triangle shape) {
+#ifdef SKEIN_AVX2
+  for (i64 c = 0; c < TILE; c += BLOCK_COLS) {
+    const i64 from = shape == QUERY_ROWS ? c : 0, to = shape == KEY_ROWS && c + BLOCK_COLS < n ? c + BLOCK_COLS : up4(n);
+    strip(t + from * TILE + c, TILE, to - from, rows + from * dp, dp, 1, panel + c, TILE, dp, 1, 0);
+  }
+#else
   const int wide = BLOCK_COLS == 32;
   for (i64 c = 0; c < TILE; c += BLOCK_COLS)
     for (i64 r = 0; r < n; r += BLOCK_ROWS) {
@@ -163,6 +170,7 @@ HELPER AVX512 void tile_scores(float *t, const float *rows, const float *panel, 
 #undef STEP
 #undef PUT
     }
+#endif
 }
 
 // accumulate_block: a block of tile_accumulate, of 16 columns if it is not wide.
@@ -259,6 +267,9 @@ INLINE AVX512 void accumulate_block(float *c, i64 dp, const float *t, const floa
 HELPER AVX512 void tile_accumulate(float *c, i64 dp, i64 staying, const float *t, const float *rows,
                                    i64 n, const float *decay, enum triangle shape) {
   i64 j = 0;
+#ifdef SKEIN_AVX2
+  for (; shape == WHOLE && j < dp; j += BLOCK_COLS) strip(c + j, dp, up4(staying), t, 1, TILE, rows + j, dp, n, 0, decay);
+#endif
   for (; j + BLOCK_COLS <= dp; j += BLOCK_COLS)
     for (i64 s = 0; s < staying; s += BLOCK_ROWS)
       accumulate_block(c + s * dp + j, dp, t + s, rows + j, s, n, decay ? decay + s : 0, shape, BLOCK_COLS == 32);
@@ -317,6 +328,12 @@ INLINE AVX512 void apply_block(float *c, i64 dp, const float *t, const float *ro
 // touched. With QUERY_ROWS, T is [queries, keys] on the diagonal.
 HELPER AVX512 void tile_apply(float *c, i64 dp, const float *t, const float *rows, i64 n, i64 keys,
                               int start, enum triangle shape) {
+#ifdef SKEIN_AVX2
+  if (shape == WHOLE && n == up4(n)) {
+    for (i64 j = 0; j < dp; j += BLOCK_COLS) strip(c + j, dp, n, t, TILE, 1, rows + j, dp, keys, start, 0);
+    return;
+  }
+#endif
   for (i64 j = 0; j < dp; j += BLOCK_COLS)
     for (i64 r = 0; r < n; r += BLOCK_ROWS) {
       if (BLOCK_COLS == 32 && j + 32 <= dp)
