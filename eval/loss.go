@@ -75,6 +75,9 @@ func (x *Meter) Rows(b model.Batch) ([]float32, error) {
 	return x.host[:n], x.stream.Record().Wait()
 }
 
+// LastRows are the losses of the rows of the micro-batch that was measured last, as [Meter.Rows] returns them.
+func (x *Meter) LastRows() []float32 { return x.host }
+
 // Measure computes the losses of a micro-batch.
 func (x *Meter) Measure(b model.Batch) (Losses, error) {
 	n := len(b.Targets)

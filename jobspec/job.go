@@ -38,6 +38,12 @@ type Job struct {
 	Output     Output     `json:"output"`
 	Resources  Resources  `json:"resources"`
 
+	// Sweep is the search that the job file asks for; nil: none. The other fields are then those of one of its trials.
+	Sweep *Sweep `json:"-"`
+	// TrialOf is the id of the sweep whose trial the job is in a cluster. It is no key of the job file. Older workers, which
+	// would not stop at a rung, refuse a job that has it.
+	TrialOf string `json:"trialOf,omitempty" file:"-"`
+
 	// dir is the folder of the job file, from which its relative paths start.
 	dir string
 	// ownStore tells whether the file names no store: then the job gets a folder of its own in the default store.

@@ -15,6 +15,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/skein-ml/skein/internal/spelling"
 	"github.com/skein-ml/skein/internal/yamlfault"
 )
 
@@ -47,6 +48,10 @@ func Read(name string, r io.Reader, settings ...string) (*Job, error) {
 	if len(src) > fileBytesMax {
 		return nil, &Invalid{[]Problem{{Source: name, Message: "is larger than 1 MiB; that is not a job file"}}}
 	}
+	return parse(name, src, settings)
+}
+
+func parse(name string, src []byte, settings []string) (*Job, error) {
 	d := decoder{sources: map[string]string{}}
 	job := &Job{}
 	d.document(name, src, job)
@@ -62,6 +67,9 @@ func Read(name string, r io.Reader, settings ...string) (*Job, error) {
 	if len(d.problems) > 0 {
 		return nil, &Invalid{d.problems}
 	}
+	if d.sweep != nil {
+		return d.swept(name, src, job, settings)
+	}
 	job.EnsureDefaults()
 	if err := job.Validate(); err != nil {
 		return nil, d.locate(name, err)
@@ -76,6 +84,7 @@ type decoder struct {
 	lines    bool              // whether errors should have line numbers of the source
 	sources  map[string]string // maps a path to the "file:line" where it was set
 	problems []Problem
+	sweep    *Sweep // nil: the job has none
 }
 
 func (d *decoder) fail(n *yaml.Node, path, format string, args ...any) {
@@ -111,7 +120,15 @@ func (d *decoder) document(name string, src []byte, job *Job) {
 		d.fail(&second, "", "holds more than one YAML document; a job file has one")
 		return
 	}
-	d.section(doc.Content[0], "", reflect.ValueOf(job).Elem())
+	d.root(doc.Content[0], job)
+}
+
+// root decodes the top level of a job file, or of a setting.
+func (d *decoder) root(n *yaml.Node, job *Job) {
+	if key, value := removeKey(n, sweepKey); key != nil {
+		d.sweepSection(key, value)
+	}
+	d.section(n, "", reflect.ValueOf(job).Elem())
 }
 
 // manifest returns the kind of a Kubernetes object; "": n is no Kubernetes object.
@@ -163,7 +180,10 @@ func (d *decoder) setting(s string, job *Job) {
 		name := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: key}
 		node = &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Content: []*yaml.Node{name, node}}
 	}
-	d.section(node, "", reflect.ValueOf(job).Elem())
+	d.root(node, job)
+	if d.sweep != nil { // a key that is set here is not swept
+		d.sweep.drop(path)
+	}
 	// A length that is set here takes the place of the file's, in whichever way that was given.
 	switch fromFile := func(key string) bool { return !strings.HasPrefix(d.sources[key], "--set ") }; {
 	case path == "train.steps" && fromFile("train.epochs"):
@@ -238,6 +258,14 @@ func (d *decoder) unknown(name, value *yaml.Node, prefix string, fields []field)
 	path := join(prefix, clip(name.Value))
 	if strings.HasPrefix(prefix, "adapters.") {
 		d.fail(name, path, "%s", unknownOfEntry(name.Value, keysIn(fields)))
+		return
+	}
+	if path == sweepKey {
+		d.fail(name, path, "is given twice; remove one")
+		return
+	}
+	if prefix == "" && (spelling.Distance(squash(path), sweepKey) <= 1 || squash(path) == "search") {
+		d.fail(name, path, "unknown key; did you mean sweep?")
 		return
 	}
 	if squash(path) == "lora" { // other trainers' name for the section adapter

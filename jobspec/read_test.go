@@ -311,6 +311,7 @@ func FuzzRead(f *testing.F) {
 	f.Add(minimal, "data.validation=2%")
 	f.Add(strings.Replace(minimal, "steps: 1", "epochs: 2", 1), "train.schedule.kind=cosine")
 	f.Add(several, "adapters.french.rank=2")
+	f.Add(sweepFile, "sweep.keys.train.seed={min: 1, max: 9, points: 3}")
 	f.Add("a: &a [*a]\n", "a=b")
 	f.Add("? {a: b}\n: - c\n", "=")
 	f.Add("%YAML 9.9\n---\n", "x.y=!!binary aGk=")

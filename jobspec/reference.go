@@ -51,6 +51,18 @@ inherited from the job. ` + "`--set adapters.NAME.rank=8`" + ` changes one.
 	for _, f := range fieldsOf(reflect.TypeFor[Entry]()) {
 		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", f.key, typeName(f.typ), f.doc)
 	}
+	b.WriteString(`
+## Sweep
+
+` + "`sweep`" + ` makes the job a [search over its own keys](SWEEPS.md).
+
+| key | value | meaning |
+|---|---|---|
+| ` + "`keys`" + ` | section | keys of the job, each with a list of values or a range: ` + "`min`, `max`, `scale` (log or linear) and, for a grid, `points`" + ` |
+`)
+	for _, f := range sweepFields() {
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", f.key, typeName(f.typ), f.doc)
+	}
 	b.WriteString(optimizers())
 	return b.String()
 }

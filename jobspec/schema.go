@@ -52,7 +52,7 @@ func fieldsOf(t reflect.Type) []field {
 	for i := range t.NumField() {
 		f := t.Field(i)
 		key, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if !f.IsExported() || key == "" || key == "-" {
+		if !f.IsExported() || key == "" || key == "-" || f.Tag.Get("file") == "-" {
 			continue
 		}
 		typ := f.Type

@@ -19,8 +19,9 @@ func (*Runs) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (r *Runs) Collect(to chan<- prometheus.Metric) {
-	for _, run := range r.runs {
-		run.collect(to, len(r.runs) == 1)
+	runs, _ := r.all()
+	for _, run := range runs {
+		run.collect(to, len(runs) == 1)
 	}
 }
 

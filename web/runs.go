@@ -2,6 +2,8 @@ package web
 
 import (
 	"context"
+	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -9,23 +11,39 @@ import (
 	"github.com/skein-ml/skein/client"
 	"github.com/skein-ml/skein/internal/console"
 	"github.com/skein-ml/skein/internal/curve"
+	"github.com/skein-ml/skein/sweep"
 )
 
-// Runs is a source for the jobs that one process trains together: one, or one for each of several adapters.
+// Runs is a source for the jobs that one process trains together: one, or one for each of several adapters or trials.
 type Runs struct {
+	mu       sync.Mutex
 	runs     []*Run
-	adapters []string // of the runs; "": there are no adapters
+	adapters []string    // of the runs; "": there are no adapters
+	sweep    *localSweep // nil: the runs are no trials
 }
 
-// Add adds the run of an adapter, or the only one, whose adapter is "". It is called before there are events.
+// Add adds the run of an adapter or trial, unless it has one, or the only run, whose adapter is "". It is called before
+// the run has events.
 func (r *Runs) Add(adapter string, run *Run) {
-	r.runs, r.adapters = append(r.runs, run), append(r.adapters, adapter)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !slices.Contains(r.adapters, adapter) {
+		r.runs, r.adapters = append(r.runs, run), append(r.adapters, adapter)
+	}
+}
+
+// all are the runs so far, and their adapters.
+func (r *Runs) all() ([]*Run, []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.runs, r.adapters
 }
 
 // each calls do for the run of an adapter; for "", for all.
 func (r *Runs) each(adapter string, do func(*Run)) {
-	for i, run := range r.runs {
-		if adapter == "" || adapter == r.adapters[i] {
+	runs, adapters := r.all()
+	for i, run := range runs {
+		if adapter == "" || adapter == adapters[i] {
 			do(run)
 		}
 	}
@@ -51,13 +69,20 @@ func (r *Runs) End(now time.Time, interrupted bool, err error) {
 // Watched waits until pages that are open have heard how the runs ended, for a moment at most.
 func (r *Runs) Watched(most time.Duration) {
 	until := time.Now().Add(most)
+	r.sweepWatched(most)
 	r.each("", func(run *Run) { run.Watched(time.Until(until)) })
 }
 
 // Overview implements [Source].
 func (r *Runs) Overview(ctx context.Context) (Overview, error) {
-	all := Overview{Actions: []string{}}
-	for _, run := range r.runs {
+	all := Overview{Jobs: []client.Job{}, Actions: []string{}}
+	r.mu.Lock()
+	runs := r.runs
+	if s := r.sweep; s != nil {
+		all.Sweeps = []sweep.Summary{sweep.NewSummary(s.id, s.spec.Name, s.spec.Trials, s.state)}
+	}
+	r.mu.Unlock()
+	for _, run := range runs {
 		o, err := run.Overview(ctx)
 		if err != nil {
 			return o, err
@@ -68,7 +93,8 @@ func (r *Runs) Overview(ctx context.Context) (Overview, error) {
 }
 
 func of[T any](r *Runs, id string, ask func(*Run) (T, error)) (v T, err error) {
-	for _, run := range r.runs {
+	runs, _ := r.all()
+	for _, run := range runs {
 		if run.job.ID == id { // it never changes
 			return ask(run)
 		}

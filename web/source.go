@@ -6,6 +6,7 @@ import (
 
 	"github.com/skein-ml/skein/client"
 	"github.com/skein-ml/skein/internal/console"
+	"github.com/skein-ml/skein/sweep"
 )
 
 // Source is what the page shows. Its methods are called from any goroutine.
@@ -27,6 +28,8 @@ type Overview struct {
 	Jobs    []client.Job  `json:"jobs"`            // in order of submission
 	Nodes   *client.Nodes `json:"nodes,omitempty"` // nil: one process is all there is
 	Actions []string      `json:"actions"`         // what the page may ask for: pause, resume, scale, cancel
+
+	Sweeps []sweep.Summary `json:"sweeps,omitempty"` // in order of submission
 }
 
 // Line is an event of a job, as its worker saw it.

@@ -55,6 +55,7 @@ func New(c Config) http.Handler {
 	mux.HandleFunc("GET /api/jobs", a.jobs)
 	mux.HandleFunc("GET /api/jobs/{id}", a.job)
 	mux.HandleFunc("GET /api/jobs/{id}/lines", a.lines)
+	mux.HandleFunc("GET /api/sweeps/{id}", a.sweep(&reports{}))
 	mux.HandleFunc("POST /api/jobs/{id}/{action}", a.act)
 	return served(c.Host, "index.html", mux)
 }

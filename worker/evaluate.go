@@ -45,7 +45,7 @@ func (r *run) evaluate(ctx context.Context, t measure.Team, full bool) error {
 	var held eval.Result
 	if r.Validation != nil {
 		data := x.HeldOut(r.Device, r.Validation)
-		if data.OnDemand = r.tr.OnDemand(); !r.mute {
+		if data.OnDemand, data.ByDocument = r.tr.OnDemand(), r.until > 0; !r.mute {
 			data.Say = r.Note
 		}
 		if held, err = r.evaluation.HeldOut(ctx, t, data); err != nil {
@@ -81,6 +81,7 @@ func (r *run) evaluate(ctx context.Context, t measure.Team, full bool) error {
 			r.store.SetResult(step, publish.AskedName, float64(len(qs)))
 		}
 		r.store.SetResult(step, publish.LossName, held.Loss)
+		r.noteScoreIfNeeded(held.Loss)
 		if r.compare(&ev); again { // it was told when the job ended early; what follows are the answers
 			emit = func(console.Event) {}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/skein-ml/skein/internal/vfs"
 	"github.com/skein-ml/skein/jobspec"
 	"github.com/skein-ml/skein/model"
+	"github.com/skein-ml/skein/sweep"
 	"github.com/skein-ml/skein/worker/admit"
 	"github.com/skein-ml/skein/worker/measure"
 	"github.com/skein-ml/skein/worker/publish"
@@ -97,6 +98,8 @@ type localRun struct {
 	name  string        // of the adapter, if it is one of several
 	ready bool          // the trainer holds the state of a step
 	out   Outcome
+
+	scored func(sweep.Score) error // takes the score of a trial at its rung
 }
 
 func (r *localRun) train(ctx context.Context) (Outcome, error) {
@@ -187,7 +190,7 @@ func (r *localRun) take(ctx context.Context) (allreduce.Decision, error) {
 
 func (r *localRun) save(ctx context.Context, d allreduce.Decision) error {
 	every := r.Spec.Job.Checkpoint.Every.Interval()
-	if due(d.Step, int64(every.Steps)) || every.Time > 0 && r.store.Unsaved() >= every.Time || d.Step == r.Steps || r.ends() != "" || r.bestAt(d.Step) {
+	if due(d.Step, int64(every.Steps)) || every.Time > 0 && r.store.Unsaved() >= every.Time || d.Step == r.Steps || r.ends() != "" || r.bestAt(d.Step) || r.atRung() {
 		return r.publish(ctx)
 	}
 	return ctx.Err()

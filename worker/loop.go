@@ -24,6 +24,8 @@ type host interface {
 	save(ctx context.Context, d allreduce.Decision) error
 	// lastPublished waits until the last step is published.
 	lastPublished(ctx context.Context) error
+	// score measures a trial at its rung, unless its score of a step is known, and hands that score to the sweep.
+	score(ctx context.Context, step int64) error
 	// handOver exports the model and ends the job.
 	handOver(ctx context.Context) error
 	// failed tells whether an error has ended the job for good.
@@ -61,7 +63,7 @@ func (r *run) toTheEnd(ctx context.Context, h host) (err error) {
 	if err := h.makeUp(ctx); err != nil {
 		return err
 	}
-	for r.tr.StepsDone() < r.Steps && r.ends() == "" {
+	for r.tr.StepsDone() < r.Steps && r.ends() == "" && !r.atRung() {
 		d, err := h.take(ctx)
 		if err != nil {
 			return err
@@ -81,6 +83,9 @@ func (r *run) toTheEnd(ctx context.Context, h host) (err error) {
 	}
 	if err := h.lastPublished(ctx); err != nil {
 		return err
+	}
+	if r.until > 0 {
+		return r.hold(ctx, h)
 	}
 	if err := r.measureFor(ctx, h, true); err != nil {
 		return err

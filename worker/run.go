@@ -42,6 +42,8 @@ type run struct {
 	older       bool   // a worker of the generation is of an older release, see older.go
 	// oneByOne tells that a worker of the generation answers questions one after the other, as older releases do.
 	oneByOne bool
+	// until is the share of its steps at which a trial of a sweep is held, see rung.go; 0: the job goes to its end.
+	until float64
 }
 
 // seconds is how long the job has trained, without the time between its runs.

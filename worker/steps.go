@@ -26,7 +26,7 @@ func (h *clusterRun) makeUp(ctx context.Context) error {
 	switch {
 	case h.bestAt(step):
 		return h.saveBest(ctx)
-	case step == h.Steps, h.ends() != "", every > 0 && step-step%every > published:
+	case step == h.Steps, h.ends() != "", h.atRung(), every > 0 && step-step%every > published:
 		defer h.spent.lap(&h.spent.checkpoint)
 		return h.saver.Save(ctx)
 	}
@@ -147,7 +147,7 @@ func (h *clusterRun) save(ctx context.Context, d allreduce.Decision) error {
 	switch {
 	case h.bestAt(d.Step):
 		return h.saveBest(ctx)
-	case d.Step == h.Steps || d.Requests&allreduce.RequestCheckpoint != 0 || h.ends() != "":
+	case d.Step == h.Steps || d.Requests&allreduce.RequestCheckpoint != 0 || h.ends() != "" || h.atRung():
 		defer h.spent.lap(&h.spent.checkpoint)
 		return h.saver.Save(ctx)
 	case due(d.Step, int64(h.Spec.Job.Checkpoint.Every.Interval().Steps)):

@@ -51,7 +51,8 @@ func TrainTogether(ctx context.Context, env Env, job *jobspec.Job) (_ []Outcome,
 	if err := base.Load(model.Until(ctx, t.Jobs[0].Base)); err != nil {
 		return nil, (&localRun{}).stopped(ctx, fmt.Errorf("%s: %w", job.Model.Base, err))
 	}
-	return g.train(ctx, base, left, t.AtOnce)
+	outcomes, errs := trainOver(ctx, base, left, t.AtOnce)
+	return outcomes, g.failure(left, errs)
 }
 
 // together is the adapters of a job that trains several.
@@ -123,8 +124,8 @@ func (g *together) begin(t *admit.Together) (left []*localRun, err error) {
 	return left, nil
 }
 
-// train trains adapters over a base, so many at a time.
-func (g *together) train(ctx context.Context, base *trainer.Base, left []*localRun, atOnce int) ([]Outcome, error) {
+// trainOver trains adapters over a base, so many at a time, and returns how each has ended.
+func trainOver(ctx context.Context, base *trainer.Base, left []*localRun, atOnce int) ([]Outcome, []error) {
 	outcomes, errs := make([]Outcome, len(left)), make([]error, len(left))
 	var all sync.WaitGroup
 	first := min(atOnce, len(left))
@@ -152,7 +153,7 @@ func (g *together) train(ctx context.Context, base *trainer.Base, left []*localR
 	for ; next < len(left); next++ {
 		errs[next] = &Interrupted{Err: ctx.Err()}
 	}
-	return outcomes, g.failure(left, errs)
+	return outcomes, errs
 }
 
 // failure is what kept adapters from their end. Adapters that were asked to stop are one interruption.

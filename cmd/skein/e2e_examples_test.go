@@ -101,6 +101,11 @@ func TestEveryExampleOfTheHelpDoesWhatItSays(t *testing.T) {
 		}
 		run(fresh, "", line)
 	}
+	swept := examplesJob(t)
+	run(swept, "", "skein train -f job.yaml --set train.steps=3 --set sweep.keys.train.seed=[1,2]")
+	for _, line := range examplesOf("sweep") {
+		run(swept, "", line)
+	}
 	adapted := examplesJob(t)
 	workertest.CopyFolder(t, adapted.Path("model"), adapted.Path("SmolLM2-135M-Instruct"))
 	for _, name := range []string{"pronounce", "someones", "french", "polite"} {

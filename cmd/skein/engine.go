@@ -12,6 +12,7 @@ import (
 	"github.com/skein-ml/skein/internal/console"
 	"github.com/skein-ml/skein/internal/curve"
 	"github.com/skein-ml/skein/jobspec"
+	"github.com/skein-ml/skein/sweep"
 	"github.com/skein-ml/skein/worker/inference"
 )
 
@@ -48,6 +49,10 @@ type trainConfig struct {
 	Past     func(adapter string, went *curve.Set) // is told how the job, or one of its adapters, went before; nil: nobody listens
 	Opened   func(*client.Client)                  // is told a client of the cluster, if Workers says that there is one; nil: nobody asks
 	Registry *prometheus.Registry                  // of that cluster's coordinator; nil: no metrics are kept
+
+	// Of a job with a sweep, see worker.SweepConfig.
+	Begins  func(trial string, job *jobspec.Job)
+	Changed func(dir string, s sweep.State)
 }
 
 // planConfig is skein plan.

@@ -81,6 +81,9 @@ func (l localEngine) Train(ctx context.Context, c trainConfig, emit func(console
 	if c.Workers > 0 {
 		return l.trainApart(ctx, c, emit)
 	}
+	if c.Job.Sweep != nil {
+		return l.sweep(ctx, c, emit)
+	}
 	env, dev, err := l.jobEnv(c.Job, c.Cache, emit)
 	if err != nil {
 		return err
@@ -166,6 +169,9 @@ func (l localEngine) Plan(ctx context.Context, c planConfig, emit func(console.E
 	}
 	defer adm.Close()
 	report := planned(adm)
+	if s := c.Job.Sweep; s != nil {
+		report.Notes = append(report.Notes, fmt.Sprintf("this is one of the sweep's %d trials; together they take about %.1f times its steps, and each keeps a checkpoint", s.Trials, s.Cost()))
+	}
 	disk := machine.Look(c.Job.Path(c.Job.Checkpoint.Store))
 	if report.DiskFree = disk.DiskFree; report.DiskFree > 0 && report.DiskBytes > report.DiskFree {
 		report.Notes = append(report.Notes, "the disk will be full before the job ends; --set checkpoint.keep=1, or another disk with --set checkpoint.store=FOLDER")

@@ -9,6 +9,7 @@ import (
 	"github.com/skein-ml/skein/internal/console"
 	"github.com/skein-ml/skein/internal/monitor"
 	"github.com/skein-ml/skein/jobspec"
+	"github.com/skein-ml/skein/sweep"
 	"github.com/skein-ml/skein/web"
 )
 
@@ -39,6 +40,8 @@ func monitorRun(address string, cfg *trainConfig, emit func(console.Event)) (*mo
 		jobs := []*jobspec.Job{cfg.Job}
 		if len(cfg.Job.Adapters) > 0 {
 			jobs = cfg.Job.Each()
+		} else if cfg.Job.Sweep != nil {
+			jobs = nil // see begins
 		}
 		for i, job := range jobs {
 			spec, err := json.Marshal(job)
@@ -69,6 +72,20 @@ func (m *monitored) show(e console.Event) {
 		m.run.Note(time.Now().UTC(), e)
 	}
 	m.print(e)
+}
+
+// begins adds a trial of a sweep to the page, if there is one.
+func (m *monitored) begins(trial string, job *jobspec.Job) {
+	if spec, err := json.Marshal(job); m != nil && err == nil {
+		m.run.Add(trial, web.NewRun(job.Name, spec, time.Now()))
+	}
+}
+
+// changed tells the page, if there is one, the state of a sweep.
+func (m *monitored) changed(id string, spec *jobspec.Sweep, s sweep.State) {
+	if m != nil {
+		m.run.SetSweep(time.Now().UTC(), id, spec, s)
+	}
 }
 
 // end tells an open page how the run ended, and closes it.

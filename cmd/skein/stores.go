@@ -120,8 +120,11 @@ func namesakes(dir, name string) string {
 // storeDepth is how far below a folder the stores of its jobs are: skein train --workers has one in its own.
 const storeDepth = 2
 
-// storeIn is a folder that holds checkpoints, or the one below it that does.
+// storeIn is a folder that holds checkpoints, or the one below it that does. Of a sweep it is the winner's.
 func storeIn(dir string) (string, error) {
+	if winner := winnerStore(dir); winner != "" {
+		return winner, nil
+	}
 	switch found := storesBelow(dir, storeDepth); len(found) {
 	case 0:
 		return dir, nil // the reader of the path names the fault

@@ -71,6 +71,9 @@ from the workers' shared storage.`,
 				return err
 			}
 			cfg.file = job.file
+			if cfg.Job.Sweep != nil {
+				return usageError{errors.New("sweep: a cluster takes no sweep; run it with `skein train`")}
+			}
 			jobs := cfg.Job.Each() // of several adapters, each is a job of its own
 			for _, one := range jobs {
 				if c.Flags().Changed("priority") {

@@ -25,7 +25,8 @@ func newTrain(std streams, eng engine) *cobra.Command {
 		Short: "Run a job here: prepare, train, evaluate, export",
 		Long: `Run a job on this machine. Ctrl-C stops after a step, and the same command resumes.
 Checkpoints go to ./checkpoints/NAME unless the job file says otherwise; a changed job
-gets a new folder.
+gets a new folder. A job file with a sweep section trains all its trials and exports
+the best; see docs/SWEEPS.md.
 
 With --workers the job runs as on a cluster, with the same result: a coordinator in
 this process, and worker processes that exit with it.
@@ -63,6 +64,9 @@ func runTrain(ctx context.Context, std streams, eng engine, flags jobFlags, cfg 
 	}
 	if cfg.Job, err = flags.read(std); err != nil {
 		return err
+	}
+	if cfg.Job.Sweep != nil {
+		return trainSweep(ctx, std, eng, cfg, output, monitor)
 	}
 	if cfg.Workers > 0 && len(cfg.Job.Adapters) > 0 {
 		return usageError{errors.New("--workers: several adapters are trained together by one process; leave it out")}

@@ -7,9 +7,10 @@ import (
 	"strings"
 )
 
-// Of is an event of one of several adapters that are trained together.
+// Of is an event of one of several adapters that are trained together, or of a trial of a sweep.
 type Of struct {
 	Adapter string
+	Trial   bool // Adapter names a trial
 	Event
 }
 
@@ -27,10 +28,20 @@ func (e Of) MarshalJSON() ([]byte, error) {
 		return nil, err
 	}
 	own := fmt.Appendf(nil, `{"adapter":%s`, name)
+	if e.Trial {
+		own = fmt.Appendf(nil, `{"trial":%s`, name)
+	}
 	if len(fields) > 2 {
 		own = append(own, ',')
 	}
 	return append(own, fields[1:]...), nil
+}
+
+// Forget takes an adapter or a trial that has stopped out of the line of steps.
+func (p *Printer) Forget(of string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.adapters = slices.DeleteFunc(p.adapters, func(s string) bool { return strings.HasPrefix(s, of+" ") })
 }
 
 // drawAdapters overwrites the last line with the newest steps of all adapters.

@@ -56,6 +56,9 @@ const policy = `
 	eval/metric, tokenizer/jinja < eval/task
 	eval/metric < eval/compare
 
+	# A sweep decides from numbers alone.
+	jobspec, eval/compare < sweep
+
 	# The ring sees bytes and a type; checkpoints see ranges and names.
 	shard < allreduce, checkpoint
 
@@ -70,21 +73,21 @@ const policy = `
 	worker/trainer, worker/replay, data/check < worker/admit
 	worker/admit < worker/publish, worker/forecast
 	worker/admit, worker/measure, eval/compare, eval/skills, eval/task, eval/judge < worker/inference
-	worker/publish, worker/inference < worker
+	worker/publish, worker/inference, sweep < worker
 	worker/inference < serve
 	worker, worker/forecast < advise
 
 	# Path of control. It moves names and numbers, never tensors: nothing of the
 	# path of data but arithmetic. The deciders sit above the state that they read.
 	NONE < coordinator/ledger
-	proto, shard, protocol, jobspec, coordinator/ledger < coordinator/fsm
+	proto, shard, protocol, jobspec, sweep, coordinator/ledger < coordinator/fsm
 	coordinator/fsm < coordinator/scheduler, coordinator/membership, coordinator/recovery, coordinator/raftlog
 	coordinator/scheduler, coordinator/membership, coordinator/recovery < coordinator/clusterview
 	coordinator/clusterview, coordinator/raftlog < coordinator
 
 	# The user's side of a cluster, and a whole cluster on one machine. They reach
 	# workers through coordinators only.
-	proto, jobspec, checkpoint < client
+	proto, jobspec, checkpoint, sweep < client
 	client, coordinator < fleet
 	client < web, report
 

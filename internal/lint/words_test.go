@@ -12,7 +12,7 @@ import (
 // deciders are the folders in which the same input must give the same bits. Code there gets time and randomness only
 // as arguments.
 var deciders = []string{
-	"allreduce", "checkpoint", "data", "device", "jobspec", "model", "optim", "shard", "tokenizer",
+	"allreduce", "checkpoint", "data", "device", "jobspec", "model", "optim", "shard", "sweep", "tokenizer",
 	"coordinator/fsm", "coordinator/scheduler", "coordinator/membership", "coordinator/recovery", "coordinator/clusterview",
 }
 

@@ -57,6 +57,22 @@ func JobsTogether(ctx context.Context, envs []Env, job *jobspec.Job) (together *
 	return t, t.plan(envs[0])
 }
 
+// JobBeside is [Job] for an adapter over the base that another job has opened, which is closed after it; nil: the job opens
+// its own. A job that does not fit is not returned.
+func JobBeside(ctx context.Context, env Env, job *jobspec.Job, beside *ResolvedJob) (*ResolvedJob, error) {
+	a, err := open(ctx, env, job, beside)
+	if a != nil && err != nil {
+		return nil, errors.Join(err, a.Close())
+	}
+	return a, err
+}
+
+// PlanTogether plans the passes of jobs that are beside the base of the first one.
+func PlanTogether(env Env, jobs []*ResolvedJob) (*Together, error) {
+	t := &Together{Jobs: jobs}
+	return t, t.plan(env)
+}
+
 // rowsWanted is how many tokens a pass has at least, if the jobs have as many in a step and a pass has room for them. More make
 // products no faster.
 const rowsWanted = 1024

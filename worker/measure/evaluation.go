@@ -22,6 +22,8 @@ type Evaluation struct {
 	Targets int64    `json:"targets"`
 	Answers []string `json:"answers,omitempty"` // to the first questions
 	Parts   []part   `json:"parts,omitempty"`   // the same losses by parts of the data, see [Evaluation.Above]
+
+	Documents []part `json:"documents,omitempty"` // and by [DocumentParts], with [Sequences.ByDocument]
 }
 
 // further tells whether this evaluation has come further than another one of the same step.
@@ -66,6 +68,8 @@ type Sequences struct {
 	SeqLen   int  // tokens of a sequence
 	OnDemand bool // weights come from the other workers, so all workers must run the model equally often
 	Limit    int  // target tokens after which a worker that measures alone stops; 0: at the end of the data
+	// ByDocument keeps the losses by [DocumentParts] too.
+	ByDocument bool
 	// Say tells people how long the measurement will take; nil: nobody listens.
 	Say func(format string, args ...any)
 
@@ -94,6 +98,9 @@ func (q *Sequences) run(ctx context.Context, i int) (losses, error) {
 	for _, v := range l.Blocks {
 		found.Blocks = append(found.Blocks, math.Float64bits(v))
 	}
+	if q.ByDocument && err == nil {
+		found.Documents = q.documents(i, q.meter.LastRows())
+	}
 	return found, err
 }
 
@@ -101,6 +108,8 @@ func (q *Sequences) run(ctx context.Context, i int) (losses, error) {
 type losses struct {
 	Blocks  []uint64 `json:"blocks"`
 	Targets int64    `json:"targets"`
+
+	Documents []document `json:"documents,omitempty"`
 }
 
 // add adds the losses of the next batch.
@@ -111,6 +120,7 @@ func (e *Evaluation) add(l losses) {
 		next.Blocks = append(next.Blocks, math.Float64frombits(v))
 	}
 	sum.Add(next)
+	e.addDocuments(l.Documents)
 	e.Batches, e.Loss, e.Targets = e.Batches+1, math.Float64bits(sum.Loss), sum.Targets
 }
 

@@ -16,7 +16,14 @@
  *   published?: {step: number, bytes: number, at: string, weights: string}, result?: any, spec?: any,
  *   events?: {kind: string, at: string, text: string}[]}} Job
  * @typedef {{coordinators: {id: string, address: string, leader: boolean}[], workers: {name: string, state: string, node: string, job?: string}[]}} Nodes
- * @typedef {{jobs: Job[], nodes?: Nodes, actions: string[], build: string}} Overview
+ * @typedef {{jobs: Job[], nodes?: Nodes, actions: string[], build: string, sweeps?: SweepSummary[]}} Overview
+ * @typedef {{id: string, name: string, phase: string, started: number, planned: number}} SweepSummary
+ * @typedef {{low: number, high: number}} Interval
+ * @typedef {{trial: number, name: string, job: string, state: string, why?: string, values: Record<string, string>, step: number, steps: number,
+ *   losses?: number[], within?: Interval, behind?: {by: number, within: Interval, verdict: string}}} Trial
+ * @typedef {{id: string, name: string, phase: string, reason?: string, search: string, planned: number, rungs: number, trials: Trial[],
+ *   keys: {key: string, label: string, share: number, text?: string}[], verdict?: string, notes?: string[],
+ *   failures?: {reason: string, trials: number[]}[], winner?: {name: string, export?: string, jobFile: string}}} Sweep
  * @typedef {{job: Job, history: History, verdict: Verdict}} Detail
  * @typedef {{worker?: string, at: string, name: string, text: string}} Line
  */
@@ -45,6 +52,9 @@ export const overview = () => ask('jobs');
 
 /** @param {string} id @returns {Promise<Detail>} */
 export const detail = (id) => ask('jobs/' + encodeURIComponent(id));
+
+/** @param {string} id @returns {Promise<Sweep>} */
+export const sweep = (id) => ask('sweeps/' + encodeURIComponent(id));
 
 /** @param {string} id @returns {Promise<Line[]>} */
 export const lines = (id) => ask('jobs/' + encodeURIComponent(id) + '/lines');

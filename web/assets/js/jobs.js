@@ -1,5 +1,5 @@
 // The first page: all jobs, those that are not over first.
-import { el, list, say } from './dom.js';
+import { el, list, say, still } from './dom.js';
 import * as api from './api.js';
 import { ago, count, duration, loss } from './format.js';
 
@@ -60,7 +60,8 @@ export class JobsView {
     this.empty = el('p', { class: 'empty' });
     const head = el('thead', {}, el('tr', {}, ...['Job', 'Phase', 'Steps', 'Loss', 'Held-out', 'Tokens/s', 'Workers', ''].map((t, i) => el('th', { scope: 'col', class: i > 2 && i < 7 ? 'number' : null }, t))));
     this.table = el('table', { class: 'jobs' }, head, this.rows);
-    this.node = el('section', {}, el('div', { class: 'head' }, el('h1', {}, 'Jobs'), this.filter), this.table, this.empty);
+    this.sweeps = el('ul', { class: 'sweeps', 'aria-label': 'Sweeps' });
+    this.node = el('section', {}, el('div', { class: 'head' }, el('h1', {}, 'Jobs'), this.filter), this.sweeps, this.table, this.empty);
     /** @type {Job[]} */
     this.jobs = [];
   }
@@ -68,6 +69,8 @@ export class JobsView {
   /** @param {api.Overview} o */
   async load(o) {
     this.jobs = [...o.jobs].reverse().sort((a, b) => Number(over(a)) - Number(over(b)));
+    list(this.sweeps, [...o.sweeps ?? []].reverse(), (s) => JSON.stringify(s), (s) => still(el('li', {},
+      el('a', { href: '#/sweeps/' + encodeURIComponent(s.id), title: s.id }, 'Sweep ' + s.name), chip(s.phase), el('small', {}, `${s.started} of ${s.planned} trials`))));
     this.show();
     return o.jobs.some((j) => !over(j)) ? 2000 : 5000;
   }

@@ -4,8 +4,9 @@ import { forPage, themed } from './theme.js';
 import * as api from './api.js';
 import { JobView } from './job.js';
 import { JobsView } from './jobs.js';
+import { SweepView } from './sweep.js';
 
-/** @typedef {JobsView|JobView} View */
+/** @typedef {JobsView|JobView|SweepView} View */
 
 const main = byId('main');
 const fault = byId('fault');
@@ -36,10 +37,11 @@ function decoded(part) {
 
 function route() {
   const [, id, other] = (location.hash.match(/^#\/jobs\/([^/]+)(?:\/with\/([^/]+))?$/) ?? []).map(decoded);
+  const [, sweep] = (location.hash.match(/^#\/sweeps\/([^/]+)$/) ?? []).map(decoded);
   view?.close();
-  view = id ? new JobView(id, other || null) : new JobsView();
+  view = id ? new JobView(id, other || null) : sweep ? new SweepView(sweep) : new JobsView();
   main.replaceChildren(view.node);
-  byId('trail').replaceChildren(...(id && !only ? [el('a', { href: '#/' }, 'Jobs')] : []));
+  byId('trail').replaceChildren(...((id || sweep) && !only ? [el('a', { href: '#/' }, 'Jobs')] : []));
   scrollTo(0, 0);
   load();
 }
@@ -51,7 +53,11 @@ async function load() {
   try {
     const o = await api.overview();
     if (now !== turn || !view) return;
-    if (!o.nodes && o.jobs.length === 1 && only !== o.jobs[0].id) {
+    if (!o.nodes && o.sweeps && !location.hash) { // the sweep of one process is its first page
+      location.replace('#/sweeps/' + encodeURIComponent(o.sweeps[0].id));
+      return;
+    }
+    if (!o.nodes && !o.sweeps && o.jobs.length === 1 && only !== o.jobs[0].id) {
       only = o.jobs[0].id;
       location.replace('#/jobs/' + encodeURIComponent(only));
       return;
