@@ -82,8 +82,9 @@ var axolotl = tool{
 		rule("saves_per_epoch", func(c *conversion) {
 			c.note(Harmless, "saves_per_epoch", "checkpoint.every is in steps")
 		}),
+		rule("chat_template chat_template_jinja", axolotlTemplate),
 		no(Changes, ownTokens,
-			`chat_template=tokenizer_default chat_template_jinja chat_template_kwargs tokens added_tokens_overrides eot_tokens
+			`chat_template_kwargs tokens added_tokens_overrides eot_tokens
 			default_system_message tokenizer_config tokenizer_type=AutoTokenizer|LlamaTokenizer|PreTrainedTokenizerFast tokenizer_legacy
 			tokenizer_use_mistral_common`),
 		no(Later, "this part of the training is not there", `dataset_shard_num dataset_shard_idx dataset_exact_deduplication
@@ -221,11 +222,6 @@ func (c *conversion) axolotlSet(d map[string]any) rows {
 		split_thinking field_thinking template_thinking_key input_transform temperature logprobs_field`) {
 		if v := fmt.Sprint(d[key]); !slices.Contains([]string{"turn", "reasoning_content", "train", "training"}, v) {
 			tell(Later, key, "is not there")
-		}
-	}
-	for _, key := range []string{"chat_template", "chat_template_jinja"} {
-		if d[key] != "tokenizer_default" {
-			tell(Changes, key, ownTokens)
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(d)) {

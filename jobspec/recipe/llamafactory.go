@@ -67,8 +67,9 @@ var llamaFactory = tool{
 		rule("disable_gradient_checkpointing", func(c *conversion) {
 			c.note(Harmless, "disable_gradient_checkpointing", "memory for time, to the same bits: train.activationCheckpointing")
 		}),
+		rule("template", factoryTemplate),
 		no(Changes, ownTokens,
-			"template tool_format default_system add_tokens add_special_tokens new_special_tokens_config init_special_tokens=noise_init resize_vocab split_special_tokens"),
+			"tool_format default_system add_tokens add_special_tokens new_special_tokens_config init_special_tokens=noise_init resize_vocab split_special_tokens"),
 		no(Changes, "thoughts are shown and trained on as the model's chat template writes them", "enable_thinking=true preserve_thinking"),
 		no(Later, "this part of the data is not chosen so; give its files in data.train", "max_samples interleave_probs mix_strategy=concat"),
 		no(Later, "is chosen by the files in the model's folder", "rope_scaling train_from_scratch"),

@@ -45,8 +45,8 @@ var trl = tool{
 			load_in_4bit load_in_8bit bnb_4bit_quant_type`),
 		no(Harmless, "belongs to adapters and rounded weights", "lora_task_type use_bnb_nested_quant bnb_4bit_quant_storage"),
 		no(Later, "is not there", "loss_type=nll|chunked_nll router_aux_loss_coef model_init_kwargs"),
-		no(Changes, ownTokens,
-			"chat_template_path eos_token pad_token"),
+		rule("chat_template_path", trlTemplate),
+		no(Changes, ownTokens, "eos_token pad_token"),
 		no(Changes, "the weights are kept in fp32 here, which learns small steps better", "dtype=float32|auto torch_dtype=float32|auto"),
 		no(Harmless, "how data is fed; it costs no time here", `dataset_num_proc dataset_kwargs dataset_streaming streaming dataset_batch_size
 			shuffle_dataset padding_free pad_to_multiple_of eval_packing num_of_sequences chars_per_token ignore_bias_buffers`),
