@@ -200,24 +200,28 @@ const patternGPT4o = `[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]*[\p{Ll}\
 var (
 	wordSteps  = []any{fileByteLevel{Type: "ByteLevel", TrimOffsets: true, UseRegex: true}}
 	digitSteps = append([]any{fileDigits{"Digits", true}}, wordSteps...)
+
+	deepseekSteps = slices.Concat(splitSteps(`\p{N}{1,3}`)[:1], splitSteps("[\u4e00-\u9fa5\u3040-\u309f\u30a0-\u30ff]+")[:1],
+		splitSteps("[!\"#$%&'()*+,\\-./:;<=>?@\\[\\\\\\]^_`{|}~][A-Za-z]+|[^\r\n\\p{L}\\p{P}\\p{S}]?[\\p{L}\\p{M}]+| ?[\\p{P}\\p{S}]+[\r\n]*|\\s*[\r\n]+|\\s+(?!\\S)|\\s+"))
 )
 
 // ggufPres leaves out names that llama.cpp uses for tokenizers which Hugging Face's library treats differently
 // (smaug-bpe, glm4).
 var ggufPres = map[string]ggufPre{
-	"gpt-2":     {steps: wordSteps},
-	"olmo":      {steps: wordSteps, nfc: true}, // also GPT-NeoX and Pythia
-	"smollm":    {steps: digitSteps},
-	"command-r": {steps: digitSteps, nfc: true},
-	"llama-bpe": {steps: splitSteps(patternLlama), ignoreMerges: true, addsBOS: true},
-	"dbrx":      {steps: splitSteps(patternLlama)}, // also OLMo 2 and Phi-4
-	"tekken":    {steps: splitSteps(patternTekken), ignoreMerges: true, addsBOS: true},
-	"gpt-4o":    {steps: splitSteps(patternGPT4o)}, // also Phi-4-mini
-	"qwen2":     {steps: splitSteps(patternQwen), nfc: true},
+	"gpt-2":       {steps: wordSteps},
+	"olmo":        {steps: wordSteps, nfc: true}, // also GPT-NeoX and Pythia
+	"smollm":      {steps: digitSteps},
+	"command-r":   {steps: digitSteps, nfc: true},
+	"llama-bpe":   {steps: splitSteps(patternLlama), ignoreMerges: true, addsBOS: true},
+	"dbrx":        {steps: splitSteps(patternLlama)}, // also OLMo 2 and Phi-4
+	"tekken":      {steps: splitSteps(patternTekken), ignoreMerges: true, addsBOS: true},
+	"gpt-4o":      {steps: splitSteps(patternGPT4o)}, // also Phi-4-mini
+	"deepseek-v3": {steps: deepseekSteps},
+	"qwen2":       {steps: splitSteps(patternQwen), nfc: true},
 }
 
 // ggufSame maps other names of the same pre-tokenizers. Granite uses "refact".
-var ggufSame = map[string]string{"refact": "smollm", "starcoder": "smollm", "llama3": "llama-bpe", "llama-v3": "llama-bpe"}
+var ggufSame = map[string]string{"hunyuan-dense": "deepseek-v3", "refact": "smollm", "starcoder": "smollm", "llama3": "llama-bpe", "llama-v3": "llama-bpe"}
 
 // FromGGUF returns the tokenizer of a GGUF file as a tokenizer.json, which Hugging Face's library can read.
 func FromGGUF(v GGUFVocab) ([]byte, error) {

@@ -37,3 +37,12 @@ func TestATokenizerIsWrittenToGGUFAsItIsReadFromThere(t *testing.T) {
 		})
 	}
 }
+
+func TestDeepSeeksTokenizerHasItsNameInGGUF(t *testing.T) {
+	t.Parallel()
+	data, _ := published(t, "deepseek3")
+	v, err := ToGGUF(map[string][]byte{"tokenizer.json": data}, 0)
+	if err != nil || v.Pre != "deepseek-v3" {
+		t.Errorf("pre-tokenizer %q: %v", v.Pre, err)
+	}
+}

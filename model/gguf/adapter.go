@@ -54,11 +54,15 @@ func adapterSheet(src Source, adapter []LowRank) (*sheet, error) {
 				continue
 			}
 			delete(of, t.Name)
-			name := s.file.storedName(i, t)
+			if src.Config().Latent.Enabled() && t.Role >= config.Query && t.Role < config.Output {
+				return nil, fmt.Errorf("llama.cpp would leave out the adapter of %s; export the model with the adapter in its weights (--dtype)", t.Name)
+			}
 			a := config.Tensor{Name: x.A, Role: config.Output, Rows: x.Rank, Cols: t.Cols} // its rows always stay in order
 			b := config.Tensor{Name: x.B, Role: t.Role, Rows: t.Rows, Cols: x.Rank}
-			s.entries = append(s.entries, &entry{name: name + ".lora_a", shape: a.Shape(), kind: encodings["F32"], parts: []config.Tensor{a}},
-				&entry{name: name + ".lora_b", shape: b.Shape(), kind: encodings["F32"], parts: []config.Tensor{b}})
+			for _, p := range s.file.partsOf(i, b) {
+				s.entries = append(s.entries, &entry{name: p.name + ".lora_a", shape: a.Shape(), kind: encodings["F32"], parts: []config.Tensor{a}},
+					&entry{name: p.name + ".lora_b", shape: p.shape, kind: encodings["F32"], parts: []config.Tensor{b}, pick: p.pick})
+			}
 		}
 	}
 	for name := range of {

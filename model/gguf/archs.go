@@ -20,8 +20,9 @@ type arch struct {
 	// number of layers too.
 	wide int
 	// full: one in so many layers has no window or, in SmolLM3, no rotation; 0: none.
-	full int
-	read func(f *File, m *metadata, c *config.Config) // reads features that only this architecture has; nil: there are none
+	full  int
+	names map[config.Role]string                       // of modules that have others than in most architectures
+	read  func(f *File, m *metadata, c *config.Config) // reads features that only this architecture has; nil: there are none
 }
 
 var archs = map[string]arch{
@@ -35,22 +36,46 @@ var archs = map[string]arch{
 	"gpt2":     {family: "gpt2", qkv: true},
 	"gptneox":  {family: "gpt_neox", qkv: true, partial: true, read: (*File).readNeoX},
 	"phi3":     {family: "phi3", qkv: true, inner: true, partial: true, read: (*File).readPhi},
-	"olmo2":    {family: "olmo2"},
+	"olmo2":    {family: "olmo2", full: 4, read: (*File).readOLMo},
 	"granite":  {family: "granite", permuted: true, read: (*File).readGranite},
 	"smollm3":  {family: "smollm3", permuted: true, full: 4, read: (*File).readSmolLM},
 	"cohere2":  {family: "cohere2", full: 4, read: (*File).readCohere},
 	"glm4":     {family: "glm4", inner: true, partial: true},
+
+	"ernie4_5":      {family: "ernie4_5"},
+	"seed_oss":      {family: "seed_oss", names: normAfterAttention},
+	"mistral3":      {family: "ministral3", permuted: true},
+	"exaone4":       {family: "exaone4", full: 4, read: (*File).readEXAONE},
+	"hunyuan-dense": {family: "hunyuan_v1_dense"},
+	"granitemoe":    {family: "granitemoe", permuted: true, read: (*File).readGraniteExperts},
+	"qwen2moe":      {family: "qwen2_moe", read: (*File).readShared},
+	"ernie4_5-moe":  {family: "ernie4_5_moe", read: (*File).readShared},
+	"hunyuan-moe":   {family: "hunyuan_v1_moe", read: (*File).readShared},
+	"glm4moe":       {family: "glm4_moe", partial: true, names: normAfterAttention, read: (*File).readGLMExperts},
+	"deepseek2":     {family: "deepseek_v3", names: latentNames, read: (*File).readDeepSeek},
+}
+
+// normAfterAttention is another name of the norm before the MLP.
+var normAfterAttention = map[config.Role]string{config.MLPNorm: "post_attention_norm"}
+
+// guests are the families that are written in the architecture of another.
+var guests = map[string]string{
+	"mistral": "llama", "mixtral": "llama", "olmo3": "olmo2", "granitemoehybrid": "granite", "deepseek_v2": "deepseek2", "glm4_moe_lite": "deepseek2",
 }
 
 // mixtral describes files of the architecture llama that have experts.
 var mixtral = arch{family: "mixtral", permuted: true, read: (*File).readExperts}
 
-// windows gives a window to all layers except every full-th.
+// windows gives a window to all layers except every full-th, or to those that the file lists.
 func (f *File) windows(m *metadata, c *config.Config) {
+	pattern, listed := m.values[m.own("attention.sliding_window_pattern")].(numbers)
+	if listed = listed && pattern.len() == c.Layers; listed {
+		m.get(m.own("attention.sliding_window_pattern"))
+	}
 	if window := m.integer(m.own("attention.sliding_window"), 0); window > 0 && c.Layers > 0 && c.Layers < 1<<12 {
 		c.Window = make([]int, c.Layers)
 		for i := range c.Window {
-			if f.arch.full == 0 || (i+1)%f.arch.full != 0 {
+			if listed && pattern.at(i) == true || !listed && (f.arch.full == 0 || (i+1)%f.arch.full != 0) {
 				c.Window[i] = window
 			}
 		}
@@ -100,22 +125,47 @@ func (f *File) readCohere(m *metadata, c *config.Config) {
 	}
 }
 
-// readExperts reads the numbers of experts. As in llama.cpp, the shares of a token's experts add up to 1 in all
-// architectures but OLMoE.
-func (f *File) readExperts(m *metadata, c *config.Config) {
-	c.Experts, c.TokenExperts, c.ExpertsNormed = m.need(m.own("expert_count")), m.need(m.own("expert_used_count")), c.Family != "olmoe"
-	c.ExpertMLP = m.integer(m.own("expert_feed_forward_length"), c.MLP)
+// readOLMo tells OLMo 3 from OLMo 2 by its window.
+func (f *File) readOLMo(m *metadata, c *config.Config) {
+	if f.windows(m, c); c.Window != nil {
+		c.Family, c.LocalTheta = "olmo3", m.number(m.own("rope.freq_base_swa"), m.number(m.own("rope.freq_base"), 10000))
+	}
+}
+
+// readEXAONE gives windows to the one model size that has them in llama.cpp.
+func (f *File) readEXAONE(m *metadata, c *config.Config) {
+	if f.windows(m, c); c.Layers != 64 {
+		c.Window = nil
+	}
+	for _, w := range c.Window {
+		c.Unrotated = append(c.Unrotated, w == 0)
+	}
+}
+
+// readYarn reads what some architectures add to yarn. Each has its own unit for the same key.
+func (f *File) readYarn(m *metadata, r *config.RopeScaling) {
+	const key = "rope.scaling.yarn_log_multiplier"
+	switch m.arch {
+	case "deepseek2":
+		r.MScaleAllDim = shortest(10 * m.factor(key))
+		r.MScale = r.MScaleAllDim
+	case "mistral3":
+		r.QueryBeta = m.factor("attention.temperature_scale")
+		if r.MScaleAllDim = m.factor(key); r.MScaleAllDim != 0 {
+			r.MScale = 1
+		}
+	}
+}
+
+// shortest is the number with the fewest digits that is the same fp32 as x.
+func shortest(x float64) float64 {
+	short, _ := strconv.ParseFloat(strconv.FormatFloat(x, 'g', -1, 32), 64) // cannot fail: the text was just printed
+	return short
 }
 
 // factor reads a number of the architecture; 0: none. GGUF has it as fp32, and config.json with the fewest digits
 // that give the same fp32.
-func (m *metadata) factor(key string) float64 {
-	x, err := strconv.ParseFloat(strconv.FormatFloat(m.number(m.own(key), 0), 'g', -1, 32), 64)
-	if err != nil {
-		m.fail("metadata %s: %w", m.own(key), err)
-	}
-	return x
-}
+func (m *metadata) factor(key string) float64 { return shortest(m.number(m.own(key), 0)) }
 
 // readLongFactors reads the divisors of longrope, which are stored in two tensors.
 func (f *File) readLongFactors(m *metadata, c *config.Config) error {
@@ -129,8 +179,7 @@ func (f *File) readLongFactors(m *metadata, c *config.Config) error {
 			return err
 		}
 		for _, v := range values {
-			short, _ := strconv.ParseFloat(strconv.FormatFloat(float64(v), 'g', -1, 32), 64) // cannot fail: the text was just printed
-			*x.to = append(*x.to, short)
+			*x.to = append(*x.to, shortest(float64(v)))
 		}
 	}
 	m.number(m.own("rope.scaling.attn_factor"), 0) // the value follows from the two lengths

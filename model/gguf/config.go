@@ -1,6 +1,7 @@
 package gguf
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"math"
@@ -46,6 +47,9 @@ func (m *metadata) integer(key string, absent int) int {
 	v, ok := m.get(key)
 	if !ok {
 		return absent
+	}
+	if list, ok := v.(numbers); ok && list.len() > 0 && bytes.Count(list.raw, list.raw[:widthOf[list.kind]]) == list.len() {
+		v = list.at(0) // it is the same in all layers
 	}
 	switch n := v.(type) {
 	case uint64:
@@ -132,6 +136,8 @@ func (f *File) resolve() (config.Config, error) {
 	}
 	c := config.Of(f.arch.family)
 	c.Layers, c.Hidden, c.MLP = m.need(m.own("block_count")), m.need(m.own("embedding_length")), m.need(m.own("feed_forward_length"))
+	f.blocks = c.Layers
+	c.Layers -= m.integer(m.own("nextn_predict_layers"), 0)
 	c.Heads, c.MaxPositions = m.need(m.own("attention.head_count")), m.need(m.own("context_length"))
 	c.Vocab, c.InitStd, c.Tied = int(embedding.shape[0]), 0.02, !f.has("output.weight")
 	c.NormEps = float32(m.number(m.own("attention.layer_norm_rms_epsilon"), m.number(m.own("attention.layer_norm_epsilon"), 0)))
@@ -183,6 +189,10 @@ func (f *File) readHeadDim(m *metadata, c *config.Config) {
 		m.fail("metadata %s is %d; it must be positive", m.own("attention.head_count"), c.Heads)
 		return
 	}
+	if m.arch == "deepseek2" {
+		f.readLatent(m, c)
+		return
+	}
 	c.HeadDim = m.integer(m.own("attention.key_length"), 0)
 	if c.HeadDim == 0 {
 		if c.Hidden%c.Heads != 0 {
@@ -232,6 +242,7 @@ func (f *File) readRope(m *metadata, c *config.Config) error {
 		c.Rope = config.RopeScaling{Kind: "yarn", Factor: factor, OriginalMaxPositions: m.need(m.own("rope.scaling.original_context_length")),
 			BetaFast: m.number(m.own("rope.scaling.yarn_beta_fast"), 32), BetaSlow: m.number(m.own("rope.scaling.yarn_beta_slow"), 1),
 			AttentionFactor: m.factor("rope.scaling.yarn_attn_factor")}
+		f.readYarn(m, &c.Rope)
 	case "longrope":
 		if !f.has(shortFactors) {
 			m.fail("tensor %q is missing, which %s %q needs", shortFactors, m.own("rope.scaling.type"), kind)

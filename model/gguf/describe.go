@@ -11,8 +11,8 @@ import (
 
 // Architecture is the GGUF architecture in which models of a family are written, "" for none.
 func Architecture(family string) string {
-	if family == "mistral" || family == "mixtral" {
-		return "llama"
+	if name, ok := guests[family]; ok {
+		return name
 	}
 	for _, name := range slices.Sorted(maps.Keys(archs)) {
 		if archs[name].family == family {
@@ -94,9 +94,7 @@ func (m *metaWriter) model(c config.Config, opts Options) {
 	m.own("embedding_length", c.Hidden)
 	m.own("feed_forward_length", c.MLP)
 	m.own("attention.head_count", c.Heads)
-	m.own("attention.head_count_kv", c.KVHeads)
-	m.own("attention.key_length", c.HeadDim)
-	m.own("attention.value_length", c.HeadDim)
+	m.heads(c)
 	norm := "attention.layer_norm_rms_epsilon"
 	if c.LayerNorm {
 		norm = "attention.layer_norm_epsilon"
@@ -126,9 +124,7 @@ func (m *metaWriter) features(c config.Config) {
 		m.own("use_parallel_residual", c.Parallel)
 	}
 	if c.Experts > 0 {
-		m.own("expert_count", c.Experts)
-		m.own("expert_used_count", c.TokenExperts)
-		m.own("expert_feed_forward_length", c.ExpertMLP)
+		m.experts(c)
 	}
 }
 
@@ -148,6 +144,8 @@ func (m *metaWriter) scaling(c config.Config) {
 			m.own("rope.scaling.yarn_beta_slow", r.BetaSlow)
 		}
 		m.ownFactor("rope.scaling.yarn_attn_factor", r.AttentionFactor)
+		m.ownFactor("rope.scaling.yarn_log_multiplier", r.MScaleAllDim*map[string]float64{"deepseek2": 0.1, "mistral3": 1}[m.arch])
+		m.ownFactor("attention.temperature_scale", r.QueryBeta)
 	case "longrope":
 		_, attention := c.InvFreq(1)
 		m.own("rope.scaling.original_context_length", r.OriginalMaxPositions)
@@ -190,6 +188,7 @@ func (m *metaWriter) vocabulary(c config.Config, opts Options) {
 	v := opts.Vocabulary
 	if len(v.Tokens) == 0 {
 		m.set(prefix+"model", "none")
+		m.own("vocab_size", c.Vocab)
 		return
 	}
 	m.set(prefix+"model", v.Model)

@@ -5,11 +5,14 @@
 package gguf
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/skein-ml/skein/internal/vfs"
@@ -27,6 +30,8 @@ type File struct {
 	config  config.Config
 	notices []string
 	tensors map[string]source // by Hugging Face name
+	blocks  int               // the model's layers, and those for multi-token prediction after them, which are not read
+	used    map[string]bool   // the file's tensors that have a place in the model
 }
 
 // source says how a tensor of the model is stored.
@@ -35,6 +40,8 @@ type source struct {
 	first int64   // its first element in the stored tensor, which may hold the matrices of all experts
 	heads int64   // number of heads whose rows are permuted; 0: none
 	less  float32 // a number that the converter has added to each value
+	// join reads a tensor of the model that is not stored as one; nil: it is.
+	join func(off int64, dst []float32) error
 }
 
 // Open reads the file's header. It checks that the file holds every tensor of the model that it describes, in the
@@ -104,18 +111,23 @@ var names = map[config.Role]string{
 	config.AttentionNormAfter: "post_attention_norm", config.MLPNorm: "ffn_norm", config.Inner: "ffn_gate", config.Up: "ffn_up",
 	config.Down: "ffn_down", config.MLPNormAfter: "post_ffw_norm",
 	config.Router: "ffn_gate_inp", config.ExpertInner: "ffn_gate_exps", config.ExpertUp: "ffn_up_exps", config.ExpertDown: "ffn_down_exps",
+	config.SharedGate: "ffn_gate_inp_shexp", config.CorrectionBias: "exp_probs_b",
 }
 
 // storedName is the GGUF name of a tensor of group i.
 func (f *File) storedName(i int, t config.Tensor) string {
-	name, suffix := names[t.Role], ".weight"
+	name, suffix := cmp.Or(f.arch.names[t.Role], names[t.Role]), ".weight"
 	switch {
 	case t.Role == config.Query && f.arch.qkv:
 		name = "attn_qkv"
 	case t.Role == config.Inner && (f.arch.inner || !f.config.Gated):
 		name = "ffn_up"
+	case t.Role == config.Query && f.config.Latent.QueryRank > 0:
+		name = "attn_q_a"
+	case t.Role >= config.Inner && t.Role <= config.Down && f.config.ExpertsAt(i-1):
+		name += "_shexp"
 	}
-	if t.Bias {
+	if t.Bias || t.Role == config.CorrectionBias {
 		suffix = ".bias"
 	}
 	if t.Role >= config.AttentionNorm {
@@ -127,35 +139,61 @@ func (f *File) storedName(i int, t config.Tensor) string {
 // matchTensors finds every tensor of the configuration in the file.
 func (f *File) matchTensors() error {
 	f.tensors = map[string]source{}
-	used := map[string]bool{ropeFactors: true, shortFactors: f.config.Rope.Kind == "longrope", longFactors: f.config.Rope.Kind == "longrope"}
+	f.used = map[string]bool{ropeFactors: true, shortFactors: f.config.Rope.Kind == "longrope", longFactors: f.config.Rope.Kind == "longrope"}
 	experts := map[string]int64{} // how many experts have been found, by the name of the tensor that holds them all
 	for i, group := range f.config.Groups() {
 		for _, want := range group.Tensors {
 			stored := f.storedName(i, want)
-			t, ok := f.header.tensors[stored]
-			if !ok {
-				return fmt.Errorf("tensor %q is missing; the file is incomplete", stored)
+			s, err := f.match(stored, want)
+			if err != nil {
+				return err
 			}
-			shape := want.Shape()
-			if want.Role > config.Router {
-				shape = append([]int64{int64(f.config.Experts)}, shape...)
-			}
-			if !slices.Equal(t.shape, shape) {
-				return fmt.Errorf("tensor %q has shape %v, but the metadata asks for %v", stored, t.shape, shape)
-			}
-			used[stored] = true
-			s := f.sourceOf(t, want)
-			s.shape, s.first = want.Shape(), experts[stored]*want.Elements()
+			s.first = experts[stored] * want.Elements()
 			experts[stored]++
 			f.tensors[want.Name] = s
 		}
 	}
 	for _, name := range f.header.order {
-		if !used[name] {
+		number, _, _ := strings.Cut(strings.TrimPrefix(name, "blk."), ".")
+		if block, err := strconv.Atoi(number); !f.used[name] && (err != nil || block < f.config.Layers || block >= f.blocks) {
 			return fmt.Errorf("tensor %q has no place in a %s model with this metadata", name, f.arch.family)
 		}
 	}
 	return nil
+}
+
+// match finds a tensor of the model under its stored name.
+func (f *File) match(stored string, want config.Tensor) (source, error) {
+	var t tensor
+	var err error
+	switch {
+	case want.Role == config.CorrectionBias:
+		return f.correction(stored, want)
+	case want.Role == config.KeyValueUp && !f.has(stored):
+		return f.keysAndValues(stored, want)
+	case want.Role == config.SharedGate:
+		t, err = f.vector(stored, want.Elements())
+	case want.Role > config.Router:
+		t, err = f.find(stored, append([]int64{int64(f.config.Experts)}, want.Shape()...)...)
+	default:
+		t, err = f.find(stored, want.Shape()...)
+	}
+	s := f.sourceOf(t, want)
+	s.shape = want.Shape()
+	return s, err
+}
+
+// find returns a tensor of the file that must have the given shape.
+func (f *File) find(name string, shape ...int64) (tensor, error) {
+	t, ok := f.header.tensors[name]
+	if !ok {
+		return t, fmt.Errorf("tensor %q is missing; the file is incomplete", name)
+	}
+	if !slices.Equal(t.shape, shape) {
+		return t, fmt.Errorf("tensor %q has shape %v, but the metadata asks for %v", name, t.shape, shape)
+	}
+	f.used[name] = true
+	return t, nil
 }
 
 // sourceOf says how the converter has changed a tensor.
@@ -196,6 +234,8 @@ func (f *File) ReadRange(name string, elemOff int64, dst []float32) error {
 	read := f.readStored
 	if s.heads != 0 {
 		read = f.readPermuted
+	} else if s.join != nil {
+		read = func(s source, off int64, dst []float32) error { return s.join(off, dst) }
 	}
 	if err := read(s, elemOff, dst); err != nil {
 		return fmt.Errorf("model %s: tensor %q: %w", f.path, name, err)

@@ -346,7 +346,7 @@ func TestHostileOrForeignFilesAreRefusedInOneLine(t *testing.T) {
 		{"split", small().set("split.count", 3).bytes(), "one of 3 parts"},
 		{"no layers", small("llama.block_count").bytes(), "llama.block_count is missing"},
 		{"layer count of strings", small("llama.block_count").set("llama.block_count", "1").bytes(), "must be a whole number"},
-		{"per-layer heads", small("llama.attention.head_count").set("llama.attention.head_count", []int32{2}).bytes(), "differs between layers"},
+		{"per-layer heads", small("llama.attention.head_count").set("llama.attention.head_count", []int32{2, 1}).bytes(), "differs between layers"},
 		{"no epsilon", small("llama.attention.layer_norm_rms_epsilon").bytes(), "rms_norm_eps"},
 		{"no heads", small("llama.attention.head_count").set("llama.attention.head_count", 0).bytes(), "must be positive"},
 		{"partial rotation", small().set("llama.rope.dimension_count", 2).bytes(), "only whole heads are rotated"},

@@ -87,9 +87,10 @@ type entry struct {
 	name   string
 	shape  []int64 // outermost first
 	kind   encoding
-	parts  []config.Tensor // tensors of the model: one, or one of each expert
-	values []float32       // values of an entry that is no tensor of the model
-	offset int64           // offset in the data
+	parts  []config.Tensor           // tensors of the model: one, or one of each expert
+	pick   func([]float32) []float32 // see [part]
+	values []float32                 // values of an entry that is no tensor of the model
+	offset int64                     // offset in the data
 }
 
 func (e entry) bytes() int64 {
@@ -98,6 +99,34 @@ func (e entry) bytes() int64 {
 		n *= d
 	}
 	return n / e.kind.elements * e.kind.bytes
+}
+
+// part is a tensor of the file that is made of one of the model.
+type part struct {
+	name  string
+	shape []int64
+	pick  func(x []float32) []float32 // returns its values from those of the model's tensor; nil: they are the same
+}
+
+// partsOf lists the tensors of a file that hold a tensor of group i.
+func (f *File) partsOf(i int, t config.Tensor) []part {
+	name, c := f.storedName(i, t), f.config
+	switch {
+	case t.Role == config.CorrectionBias:
+		return []part{{name, []int64{int64(c.Experts)}, config.JoinCorrection}}
+	case t.Role == config.SharedGate:
+		return []part{{name, []int64{t.Elements()}, nil}}
+	case t.Role == config.KeyValueUp:
+		keys, values := latentParts(c, name)
+		return []part{keys, values}
+	case t.Role == config.Inner && !f.arch.inner && c.Gated && t.Rows == 2*c.Layer(i-1).MLP: // the family has gate | up in one matrix
+		half := []int64{int64(t.Rows / 2), int64(t.Cols)}
+		t.Role = config.Up
+		return []part{{name, half, func(x []float32) []float32 { return x[:len(x)/2] }}, {f.storedName(i, t), half, func(x []float32) []float32 { return x[len(x)/2:] }}}
+	case t.Role > config.Router:
+		return []part{{name, append([]int64{1}, t.Shape()...), nil}}
+	}
+	return []part{{name, t.Shape(), nil}}
 }
 
 // sheet is a file to be written.
@@ -138,21 +167,22 @@ func newSheet(src Source, opts Options) (*sheet, error) {
 	named := map[string]*entry{}
 	for i, g := range c.Groups() {
 		for _, t := range g.Tensors {
-			stored := s.file.storedName(i, t)
-			if e := named[stored]; e != nil { // the matrix of the next expert
+			if names[t.Role]+s.file.arch.names[t.Role] == "" {
+				return nil, fmt.Errorf("%w: the GGUF architecture %s has no place for %s; llama.cpp's converter may know another", config.ErrUnsupported, name, t.Name)
+			}
+			if e := named[s.file.storedName(i, t)]; e != nil { // the matrix of the next expert
 				e.parts = append(e.parts, t)
 				e.shape[0]++
 				continue
 			}
-			e := &entry{name: stored, shape: t.Shape(), kind: encodings["F32"], parts: []config.Tensor{t}}
-			if t.Role > config.Router {
-				e.shape = append([]int64{1}, e.shape...)
+			for _, p := range s.file.partsOf(i, t) {
+				e := &entry{name: p.name, shape: p.shape, kind: encodings["F32"], parts: []config.Tensor{t}, pick: p.pick}
+				if !t.Vector && t.Role != config.Positions && !t.Role.Routes() {
+					e.kind = encodings[typeOf(opts.Type, p.name, i, c, int(p.shape[len(p.shape)-1]))]
+				}
+				named[p.name] = e
+				s.entries = append(s.entries, e)
 			}
-			if !t.Vector && t.Role != config.Positions && t.Role != config.Router {
-				e.kind = encodings[typeOf(opts.Type, stored, i, c, t.Cols)]
-			}
-			named[stored] = e
-			s.entries = append(s.entries, e)
 		}
 	}
 	m := &metaWriter{arch: name}
@@ -199,12 +229,16 @@ func (s *sheet) check() error {
 	}
 	want, got := s.src.Config(), f.Config()
 	got.Family, got.InitStd, got.EOS, got.BOS, got.Pad = want.Family, want.InitStd, want.EOS, want.BOS, want.Pad
-	got.Multimodal = want.Multimodal // llama.cpp has a vision encoder in a file of its own
-	x, y := reflect.ValueOf(want), reflect.ValueOf(got)
-	for i := range x.NumField() {
-		if !reflect.DeepEqual(x.Field(i).Interface(), y.Field(i).Interface()) {
+	got.Multimodal = want.Multimodal             // llama.cpp has a vision encoder in a file of its own
+	got.PredictionLayers = want.PredictionLayers // they are left out
+	for _, c := range []*config.Config{&want, &got} {
+		c.RopeTheta, c.LocalTheta, c.Rope.AttentionFactor = shortest(c.RopeTheta), shortest(c.LocalTheta), shortest(c.Rope.AttentionFactor)
+	}
+	for _, field := range reflect.VisibleFields(reflect.TypeOf(want)) {
+		x, y := reflect.ValueOf(want).FieldByIndex(field.Index), reflect.ValueOf(got).FieldByIndex(field.Index)
+		if !field.Anonymous && !reflect.DeepEqual(x.Interface(), y.Interface()) {
 			return fmt.Errorf("%w: GGUF cannot say all that this %s model computes: its %s is %+v, and would be read as %+v",
-				config.ErrUnsupported, want.Family, x.Type().Field(i).Name, x.Field(i), y.Field(i))
+				config.ErrUnsupported, want.Family, field.Name, x, y)
 		}
 	}
 	return nil
@@ -259,6 +293,9 @@ func (s *sheet) writeEntry(w io.Writer, e *entry) error {
 		x, err := s.stored(t)
 		if err != nil {
 			return err
+		}
+		if e.pick != nil {
+			x = e.pick(x)
 		}
 		const chunk = 1 << 20 // elements that are encoded at a time
 		raw := make([]byte, min(int64(len(x)), chunk)/e.kind.elements*e.kind.bytes)
