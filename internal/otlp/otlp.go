@@ -3,7 +3,10 @@ package otlp
 
 import (
 	"crypto/rand"
+	"encoding/hex"
 	"fmt"
+	"regexp"
+	"strings"
 	"sync"
 	"time"
 
@@ -107,6 +110,15 @@ func Number(key string, value float64) Attribute {
 	return Attribute{key, &common.AnyValue{Value: &common.AnyValue_DoubleValue{DoubleValue: value}}}
 }
 
+// Texts is an attribute that is a list of texts.
+func Texts(key string, values ...string) Attribute {
+	list := &common.ArrayValue{}
+	for _, v := range values {
+		list.Values = append(list.Values, Text("", v).data)
+	}
+	return Attribute{key, &common.AnyValue{Value: &common.AnyValue_ArrayValue{ArrayValue: list}}}
+}
+
 // Span is a phase that has begun. A nil Span does nothing.
 type Span struct {
 	of   *Collector
@@ -119,6 +131,30 @@ func (c *Collector) Begin(id [16]byte, name string, at time.Time, facts ...Attri
 		return nil
 	}
 	return begin(c, id[:], nil, name, at, facts)
+}
+
+// traceparent is W3C's header: version, trace, parent span and flags. Later versions may add fields.
+var traceparent = regexp.MustCompile(`^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$`)
+
+// Serve begins the span of a request to a server, below the caller's span that the header traceparent names. Without a valid header
+// it begins a trace. It is nil if the caller does not sample its trace.
+func (c *Collector) Serve(header, name string, at time.Time, facts ...Attribute) *Span {
+	if c == nil {
+		return nil
+	}
+	id, parent := make([]byte, 16), []byte(nil)
+	_, _ = rand.Read(id) // documented never to fail
+	zero := func(digits string) bool { return strings.Trim(digits, "0") == "" }
+	if m := traceparent.FindStringSubmatch(header); m != nil && m[1] != "ff" && (m[1] != "00" || m[5] == "") && !zero(m[2]) && !zero(m[3]) {
+		fields, _ := hex.DecodeString(m[2] + m[3] + m[4]) // the pattern has only such digits
+		if fields[24]&1 == 0 {
+			return nil
+		}
+		id, parent = fields[:16], fields[16:24]
+	}
+	s := begin(c, id, parent, name, at, facts)
+	s.span.Kind = trace.Span_SPAN_KIND_SERVER
+	return s
 }
 
 // Begin begins a span that is a part of this one.
