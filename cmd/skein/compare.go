@@ -23,11 +23,16 @@ type compareConfig struct {
 	Threads      int
 	JudgeURL     string
 	JudgeModel   string
+	RemoteURL    string
+	RemoteModel  string
 	Prices       string // of a million tokens, in and out
 }
 
-// judgeKeyVariable holds the key of the judge's server.
-const judgeKeyVariable = "SKEIN_JUDGE_KEY"
+// The keys of the judge's server, and of the remote model's.
+const (
+	judgeKeyVariable  = "SKEIN_JUDGE_KEY"
+	remoteKeyVariable = "SKEIN_REMOTE_KEY"
+)
 
 func newCompare(std streams, eng engine) *cobra.Command {
 	var cfg compareConfig
@@ -42,7 +47,8 @@ worse or not significant, and lists what the model forgot. The test is paired, s
 hundred questions show more than two separate scores would.
 
 With --judge, a model behind an OpenAI-compatible API judges each pair of answers, in
-both orders. Its API key, if it needs one, is read from ` + judgeKeyVariable + `.`,
+both orders. Its API key, if it needs one, is read from ` + judgeKeyVariable + `.
+With --remote, such a model answers the questions too; its key is ` + remoteKeyVariable + `.`,
 		Example: `  skein eval compare ./SmolLM2-135M-Instruct ./pronounce heldout.jsonl --answers 20 --skills 2
   skein eval compare ./SmolLM2-135M-Instruct ./pronounce heldout.jsonl --answers 4 --skills 1 --curve -o json`,
 		Args: args("BASE", "TUNED", "DATA…"),
@@ -63,6 +69,8 @@ both orders. Its API key, if it needs one, is read from ` + judgeKeyVariable + `
 	f.StringArrayVar(&cfg.Others, "with", nil, "another model to compare, as v1=./MODEL; may be repeated")
 	f.StringVar(&cfg.JudgeURL, "judge", "", "URL of an OpenAI-compatible server whose model judges the answers, as http://127.0.0.1:8000")
 	f.StringVar(&cfg.JudgeModel, "judge-model", "", "the judge's name at that server")
+	f.StringVar(&cfg.RemoteURL, "remote", "", "URL of an OpenAI-compatible server with another model to compare; its answers are kept in the cache")
+	f.StringVar(&cfg.RemoteModel, "remote-model", "", "that model's name at the server")
 	f.StringVar(&cfg.Prices, "price", "", "price per million input and output tokens, as 0.15,0.60, to report the cost of a request")
 	f.StringArrayVar(&metrics, "metric", nil, "metrics of the answers, as in skein eval; left out: one that fits them")
 	f.IntVar(&cfg.Answers, "answers", answersScored, "questions of the data")
@@ -109,6 +117,14 @@ func (c *compareConfig) complete(key string) error {
 			return fmt.Errorf("--price is %q; write what a million tokens cost that are read and written, as 0.15,0.60", c.Prices)
 		}
 		c.Price = &inference.Price{In: read, Out: written}
+	}
+	if (c.RemoteURL == "") != (c.RemoteModel == "") {
+		return errors.New("--remote-model names a model at the server that --remote names; give both")
+	} else if c.RemoteURL != "" {
+		c.Remote = &judge.Client{URL: c.RemoteURL, Model: c.RemoteModel, Key: os.Getenv(remoteKeyVariable), Role: "the remote model"}
+		if err := c.Remote.Check(); err != nil {
+			return fmt.Errorf("--remote: %w", err)
+		}
 	}
 	if c.JudgeURL == "" {
 		if c.JudgeModel != "" {

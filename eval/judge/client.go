@@ -2,6 +2,7 @@ package judge
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,9 +22,12 @@ type Client struct {
 	URL   string // with or without /v1
 	Model string
 	Key   string // "": none is sent
+	Role  string // of the model, for messages; "": the judge
 	// Wait passes the time between two tries; nil: it sleeps.
 	Wait func(ctx context.Context, d time.Duration) error
 }
+
+func (c Client) role() string { return cmp.Or(c.Role, "the judge") }
 
 // Usage is a number of tokens.
 type Usage struct{ In, Out int }
@@ -46,7 +50,7 @@ func (c Client) Check() error {
 	case c.Key != "" && u.Scheme == "http" && !reach.Loopback(u.Hostname()):
 		return fmt.Errorf("the key would go to %s unencrypted; use https://", u.Host)
 	case c.Model == "":
-		return errors.New("say which model of the server is the judge")
+		return errors.New("say which model of the server is " + c.role())
 	}
 	return nil
 }
@@ -63,23 +67,33 @@ const (
 // direct follows no redirect: a question would become another one on the way.
 var direct = &http.Client{Timeout: patience, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 
-type message struct {
-	Role    string `json:"role"`
-	Content string `json:"content"`
+// Message is a turn of a chat.
+type Message struct {
+	Role       string          `json:"role"`
+	Content    string          `json:"content"`
+	Name       string          `json:"name,omitempty"`
+	ToolCalls  json.RawMessage `json:"tool_calls,omitempty"`
+	ToolCallID string          `json:"tool_call_id,omitempty"`
 }
 
 // request is the body of a question. Some models know only one of the two limits, or no temperature.
 type request struct {
-	Model       string    `json:"model"`
-	Messages    []message `json:"messages"`
-	Temperature *float64  `json:"temperature,omitempty"`
-	Most        int       `json:"max_tokens,omitempty"`
-	MostOfAll   int       `json:"max_completion_tokens,omitempty"`
+	Model       string          `json:"model"`
+	Messages    []Message       `json:"messages"`
+	Tools       json.RawMessage `json:"tools,omitempty"`
+	Temperature *float64        `json:"temperature,omitempty"`
+	Most        int             `json:"max_tokens,omitempty"`
+	MostOfAll   int             `json:"max_completion_tokens,omitempty"`
 }
 
-// ask returns the reply to a prompt. It tries again where that may help.
+// ask returns a judge's reply to a prompt.
 func (c Client) ask(ctx context.Context, prompt string) (reply string, u Usage, err error) {
-	body := request{Model: c.Model, Messages: []message{{"system", system}, {"user", prompt}}, Temperature: new(float64), Most: replyTokens}
+	return c.Chat(ctx, []Message{{Role: "system", Content: system}, {Role: "user", Content: prompt}}, nil, replyTokens)
+}
+
+// Chat returns the next turn of a chat, at temperature 0 and in up to so many tokens. It tries again where that may help.
+func (c Client) Chat(ctx context.Context, chat []Message, tools json.RawMessage, tokens int) (reply string, u Usage, err error) {
+	body := request{Model: c.Model, Messages: chat, Tools: tools, Temperature: new(float64), Most: tokens}
 	for try := 1; ; try++ {
 		var again time.Duration
 		reply, u, again, err = c.post(ctx, body)
@@ -88,7 +102,7 @@ func (c Client) ask(ctx context.Context, prompt string) (reply string, u Usage, 
 		case err == nil || ctx.Err() != nil:
 			return reply, u, err
 		case errors.As(err, &other) && strings.Contains(other.what, "max_tokens") && body.Most > 0:
-			body.Most, body.MostOfAll = 0, 8*replyTokens // such models think first
+			body.Most, body.MostOfAll = 0, 8*max(tokens, replyTokens) // such models think first
 			continue
 		case errors.As(err, &other) && strings.Contains(other.what, "temperature") && body.Temperature != nil:
 			body.Temperature = nil
@@ -160,7 +174,7 @@ func (c Client) post(ctx context.Context, body request) (reply string, u Usage, 
 		reply, u, err = content(text)
 		return reply, u, 0, err
 	}
-	again, err = failure(res, text)
+	again, err = c.failure(res, text)
 	return "", u, again, err
 }
 
@@ -179,7 +193,7 @@ func content(text []byte) (string, Usage, error) {
 }
 
 // failure explains a status that is not OK.
-func failure(res *http.Response, text []byte) (again time.Duration, err error) {
+func (c Client) failure(res *http.Response, text []byte) (again time.Duration, err error) {
 	what := fmt.Sprintf("%s: %s", res.Status, said(text))
 	switch s := res.StatusCode; {
 	case s == http.StatusTooManyRequests || s >= 500:
@@ -191,7 +205,7 @@ func failure(res *http.Response, text []byte) (again time.Duration, err error) {
 	case s == http.StatusBadRequest || s == http.StatusUnprocessableEntity:
 		return 0, &unknownError{said(text)}
 	case s >= 300 && s < 400:
-		return 0, &RefusedError{fmt.Sprintf("the judge's address leads on to %s: give that one", res.Header.Get("Location"))}
+		return 0, &RefusedError{fmt.Sprintf("%s's address leads on to %s: give that one", c.role(), res.Header.Get("Location"))}
 	}
-	return 0, &RefusedError{"the judge refuses all questions: " + what}
+	return 0, &RefusedError{c.role() + " refuses all questions: " + what}
 }

@@ -25,10 +25,11 @@ type CompareConfig struct {
 	Base, Tuned    string
 	Others         []string // further models, such as an earlier version: a path, or name=path
 	Named          func(model string) (name, path string, err error)
-	Judge          *judge.Judge // says which answers are better; nil: nobody does
-	Price          *Price       // of the models' tokens; nil: it is not known
-	Data           []string     // files, globs, or folders; of a folder the held-out split is taken
-	Rows           data.Spec    // as in EvalConfig
+	Judge          *judge.Judge  // says which answers are better; nil: nobody does
+	Remote         *judge.Client // a model behind OpenAI's API that answers too; nil: none
+	Price          *Price        // of the models' tokens; nil: it is not known
+	Data           []string      // files, globs, or folders; of a folder the held-out split is taken
+	Rows           data.Spec     // as in EvalConfig
 	Metrics        []metric.Metric
 	Answers        int    // questions of the data
 	Skills         int    // questions about each general skill; 0: none
@@ -119,20 +120,10 @@ func Compare(ctx context.Context, env admit.Env, c CompareConfig) (err error) {
 	if x.known = trainedOn(env.FS, c.Tuned, players[len(players)-1].files.Model, x.spec.Train); x.known != "" {
 		env.Note("tuned was trained on %s, so its answers and loss tell what it remembers; whether the tuning was worth it, rows tell that it has not seen", x.known)
 	}
-	var rivals []*contestant
-	for _, p := range players {
-		files := p.files
-		p.files = nil
-		m, err := ready(ctx, env, p.path, files, x.SequenceLength, evalRows, x.Precision)
-		if err != nil {
-			return err
-		}
-		if err := x.play(ctx, m, p.as...); err != nil {
-			return err
-		}
-		rivals = append(rivals, p.as...)
+	rivals, err := x.playAll(ctx, players)
+	if err != nil {
+		return err
 	}
-	rivals = rivals[:len(rivals)-1] // the last one is the tuned model
 	if c.Curve {
 		if err := x.curve(ctx, players[0].path, players[len(players)-1].path); err != nil {
 			return err
@@ -140,6 +131,27 @@ func Compare(ctx context.Context, env admit.Env, c CompareConfig) (err error) {
 	}
 	x.conclude(tuned, rivals)
 	return x.ask(ctx, tuned, rivals)
+}
+
+// playAll examines all models, and returns the rivals of the last one, the base first.
+func (x *comparison) playAll(ctx context.Context, players []*player) (rivals []*contestant, err error) {
+	remote, err := x.examineRemote(ctx) // first, so that a wrong key shows at once
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range players {
+		files := p.files
+		p.files = nil
+		m, err := ready(ctx, x.env, p.path, files, x.SequenceLength, evalRows, x.Precision)
+		if err != nil {
+			return nil, err
+		}
+		if err := x.play(ctx, m, p.as...); err != nil {
+			return nil, err
+		}
+		rivals = append(rivals, p.as...)
+	}
+	return append(rivals[:len(rivals)-1], remote...), nil
 }
 
 // open opens the models, and chooses the length of a sequence, which all have to take.
