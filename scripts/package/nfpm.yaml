@@ -18,6 +18,7 @@ contents:
   - {dst: /etc/skein, type: dir}
   - {src: scripts/package/coordinator.env, dst: /etc/skein/coordinator.env, type: config|noreplace, file_info: {mode: 0644}}
   - {src: scripts/package/worker.env, dst: /etc/skein/worker.env, type: config|noreplace, file_info: {mode: 0644}}
+  - {src: scripts/package/serve.env, dst: /etc/skein/serve.env, type: config|noreplace, file_info: {mode: 0600}}
 scripts:
   postinstall: scripts/package/installed.sh
   preremove: scripts/package/removing.sh

@@ -100,7 +100,7 @@ func whole(t *testing.T, root, prefix string) {
 		"share/man/man1/skein.1.gz", "share/man/man1/skein-coordinator-backup.1.gz", "share/bash-completion/completions/skein",
 		"share/zsh/site-functions/_skein", "share/fish/vendor_completions.d/skein.fish", "share/doc/skein/copyright",
 		"share/doc/skein/THIRD-PARTY-LICENSES", "share/doc/skein/CHANGELOG.md", "lib/systemd/system/skein-worker.service",
-		"lib/systemd/system/skein-coordinator.service", "lib/sysusers.d/skein.conf", "share/doc/skein/gpu.conf", "share/doc/skein/UPGRADING.md",
+		"lib/systemd/system/skein-coordinator.service", "lib/systemd/system/skein-serve.service", "lib/sysusers.d/skein.conf", "share/doc/skein/gpu.conf", "share/doc/skein/UPGRADING.md",
 	} {
 		if info, err := os.Stat(filepath.Join(root, prefix, name)); err != nil || info.Size() == 0 {
 			t.Errorf("%s is empty or not there: %v", name, err)
@@ -286,7 +286,7 @@ func TestTheUnitsAndPagesAreWellFormed(t *testing.T) {
 	})
 	t.Run("units", func(t *testing.T) {
 		need(t, "systemd-analyze", "systemd")
-		for _, unit := range []string{"skein-coordinator.service", "skein-worker.service"} {
+		for _, unit := range []string{"skein-coordinator.service", "skein-worker.service", "skein-serve.service"} {
 			text, err := os.ReadFile(filepath.Join(root, "lib/systemd/system", unit))
 			if err != nil {
 				t.Fatal(err)

@@ -4,6 +4,6 @@
 set -e
 if [ "$1" = remove ] || [ "$1" = 0 ]; then
 	if [ -z "${DPKG_ROOT:-}" ] && [ -d /run/systemd/system ]; then
-		systemctl disable --now skein-worker.service skein-coordinator.service
+		systemctl disable --now skein-serve.service skein-worker.service skein-coordinator.service
 	fi
 fi
