@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,10 +19,11 @@ import (
 	"github.com/skein-ml/skein/worker/inference"
 )
 
-// adapterPool serves the adapters in a folder, each under the name of its own folder. One is loaded when a request names it,
-// again when its files have changed, and unloaded when the place is needed. A request keeps the version that it began with.
+// adapterPool holds adapters over one model: those of a folder, each under the name of its own folder, those that requests have
+// added, and the results of fine-tuning jobs. One is loaded when a request names it, again when its files have changed, and
+// unloaded when the place is needed. A request keeps the version that it began with.
 type adapterPool struct {
-	dir       string
+	dir       string // "": there is no such folder
 	base      *servedModel
 	loadedMax int
 
@@ -32,6 +35,7 @@ type adapterPool struct {
 	loaded map[*pooledAdapter]bool   // at most loadedMax
 	byName map[string]*pooledAdapter // those of them that new requests get; the others are retired
 	clock  int64
+	added  map[string]string // folders by name
 }
 
 type pooledAdapter struct {
@@ -51,17 +55,14 @@ func (v adapterVersion) equal(w adapterVersion) bool {
 }
 
 func newAdapterPool(dir string, base *servedModel, loadedMax int) *adapterPool {
-	return &adapterPool{dir: dir, base: base, loadedMax: loadedMax, loading: make(chan struct{}, 1), idled: make(chan struct{}, 1),
-		loaded: map[*pooledAdapter]bool{}, byName: map[string]*pooledAdapter{}}
+	return &adapterPool{dir: dir, base: base, loadedMax: max(1, loadedMax), loading: make(chan struct{}, 1), idled: make(chan struct{}, 1),
+		loaded: map[*pooledAdapter]bool{}, byName: map[string]*pooledAdapter{}, added: map[string]string{}}
 }
 
-// version looks at an adapter's files. A name is that of a folder directly in the pool's, and not a hidden one.
-func (p *adapterPool) version(name string) (v adapterVersion) {
-	if !filepath.IsLocal(name) || name[0] == '.' || strings.ContainsAny(name, `/\`) {
-		return v
-	}
+// versionOf looks at an adapter's files.
+func versionOf(dir string) (v adapterVersion) {
 	for i, file := range []string{"adapter_config.json", "adapter_model.safetensors"} {
-		info, err := os.Stat(filepath.Join(p.dir, name, file))
+		info, err := os.Stat(filepath.Join(dir, file))
 		if err != nil {
 			return adapterVersion{}
 		}
@@ -70,22 +71,78 @@ func (p *adapterPool) version(name string) (v adapterVersion) {
 	return v
 }
 
-// infos describe the adapters that are there, loaded or not.
+// folder is that of an adapter that was added, or lies directly in the pool's folder and is not hidden; "": there is none. The pool
+// may be nil.
+func (p *adapterPool) folder(name string) string {
+	if p == nil {
+		return ""
+	}
+	p.mu.Lock()
+	dir := p.added[name]
+	p.mu.Unlock()
+	if dir == "" && p.dir != "" && filepath.IsLocal(name) && name[0] != '.' && !strings.ContainsAny(name, `/\`) {
+		dir = filepath.Join(p.dir, name)
+	}
+	if dir != "" && !versionOf(dir).exists() {
+		p.retire(name)
+		return ""
+	}
+	return dir
+}
+
+// add gives a name to the adapter in a folder.
+func (p *adapterPool) add(name, dir string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.added[name] = dir
+}
+
+func (p *adapterPool) has(name string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.added[name] != ""
+}
+
+// remove takes the name of an adapter back, and tells whether it was added. The pool may be nil.
+func (p *adapterPool) remove(name string) bool {
+	if p == nil {
+		return false
+	}
+	p.mu.Lock()
+	_, was := p.added[name]
+	delete(p.added, name)
+	p.mu.Unlock()
+	if was {
+		p.retire(name)
+	}
+	return was
+}
+
+// infos describe the adapters that have a [adapterPool.folder], loaded or not. The pool may be nil.
 func (p *adapterPool) infos() (list []modelInfo) {
+	if p == nil {
+		return nil
+	}
+	p.mu.Lock()
+	names := slices.Sorted(maps.Keys(p.added))
+	p.mu.Unlock()
 	entries, _ := os.ReadDir(p.dir) // a folder that is gone has no adapters
 	for _, e := range entries {
-		if v := p.version(e.Name()); v.exists() {
-			m := p.base.info()
-			m.ID, m.Parent, m.Root, m.Created = e.Name(), p.base.Name, filepath.Join(p.dir, e.Name()), v[1].ModTime().Unix()
-			list = append(list, m)
+		names = append(names, e.Name())
+	}
+	for _, name := range names {
+		if dir := p.folder(name); dir == "" {
+			continue
+		} else if v := versionOf(dir); v.exists() {
+			list = append(list, p.base.adapterInfo(name, dir, v[1].ModTime().Unix()))
 		}
 	}
 	return list
 }
 
-// acquire returns an adapter, which stays loaded until ctx ends; nil: there is none of that name.
-func (p *adapterPool) acquire(ctx context.Context, name string) (*servedModel, error) {
-	if m, v := p.use(ctx, name); m != nil || !v.exists() {
+// acquire returns the adapter in a folder, which stays loaded until ctx ends; nil: there is none.
+func (p *adapterPool) acquire(ctx context.Context, name, dir string) (*servedModel, error) {
+	if m, v := p.use(ctx, name, dir); m != nil || !v.exists() {
 		return m, nil
 	}
 	defer p.waiting.Add(-1)
@@ -98,30 +155,40 @@ func (p *adapterPool) acquire(ctx context.Context, name string) (*servedModel, e
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	m, v := p.use(ctx, name) // whoever loaded before may have asked for the same
+	m, v := p.use(ctx, name, dir) // whoever loaded before may have asked for the same
 	if m != nil || !v.exists() {
 		return m, nil
 	}
-	return p.load(ctx, name, v)
+	return p.load(ctx, name, dir, v)
 }
 
 // use returns an adapter if the version that its files have is loaded. It retires another version.
-func (p *adapterPool) use(ctx context.Context, name string) (*servedModel, adapterVersion) {
-	v := p.version(name)
+func (p *adapterPool) use(ctx context.Context, name, dir string) (*servedModel, adapterVersion) {
+	v := versionOf(dir)
 	p.mu.Lock()
-	a := p.byName[name]
-	if a != nil && a.version.equal(v) {
+	if a := p.byName[name]; a != nil && a.version.equal(v) {
 		defer p.mu.Unlock()
 		p.hold(ctx, a)
 		return a.servedModel, v
 	}
+	p.retireAndUnlock(name)
+	return nil, v
+}
+
+// retire unloads the adapter of a name when its last user has left. No new one gets it.
+func (p *adapterPool) retire(name string) {
+	p.mu.Lock()
+	p.retireAndUnlock(name)
+}
+
+func (p *adapterPool) retireAndUnlock(name string) {
+	a := p.byName[name]
 	delete(p.byName, name)
 	idle := a != nil && a.users == 0
 	p.mu.Unlock()
 	if idle {
-		_ = p.unload(a) // fails only when the server stops, which frees it too
+		_ = p.unload(a) // fails only when the engine has stopped, and close frees it
 	}
-	return nil, v
 }
 
 // hold counts a user of an adapter until ctx ends. The pool is locked.
@@ -134,7 +201,7 @@ func (p *adapterPool) hold(ctx context.Context, a *pooledAdapter) {
 		idle, retired := a.users == 0, p.byName[a.Name] != a
 		p.mu.Unlock()
 		if idle && retired {
-			_ = p.unload(a) // as in use
+			_ = p.unload(a) // as in retire
 		}
 		if idle {
 			p.signal()
@@ -149,14 +216,14 @@ func (p *adapterPool) signal() {
 	}
 }
 
-func (p *adapterPool) load(ctx context.Context, name string, v adapterVersion) (*servedModel, error) {
+func (p *adapterPool) load(ctx context.Context, name, dir string, v adapterVersion) (*servedModel, error) {
 	faulty := func(err error) error {
 		if more, ok := errors.AsType[*inference.NotBesideError](err); ok {
 			err = fmt.Errorf("%w; it has to be served as a model of its own", more.Err)
 		}
-		return refuse("model", fmt.Sprintf("the adapter %.100q can not be loaded: %v", name, err)).withCode(http.StatusBadRequest, "adapter_not_loadable")
+		return refuse("model", fmt.Sprintf("the adapter %.100q can not be loaded: %v", strings.TrimSpace(name), err)).withCode(http.StatusBadRequest, "adapter_not_loadable")
 	}
-	files, err := p.base.OpenAdapter(inference.Adapter{Name: name, Path: filepath.Join(p.dir, name)})
+	files, err := p.base.OpenAdapter(inference.Adapter{Name: name, Path: dir})
 	if err != nil {
 		return nil, faulty(err)
 	}
@@ -164,7 +231,7 @@ func (p *adapterPool) load(ctx context.Context, name string, v adapterVersion) (
 	if err := p.makeRoom(ctx); err != nil {
 		return nil, engineError(err)
 	}
-	m := &servedModel{Name: name, Parent: p.base.Name, fingerprint: p.base.fingerprint}
+	m := &servedModel{Name: name, Parent: p.base.Name, fingerprint: p.base.fingerprint, template: p.base.template, special: p.base.special}
 	stopped := p.base.engine.Do(func() {
 		if m.Loaded, err = files.Load(); err != nil {
 			return

@@ -23,7 +23,8 @@ func promptBytesMax(tokens int) int { return min(max(1<<20, bytesPerToken*tokens
 
 // promptMax is [promptBytesMax] of the longest context.
 func (s *Server) promptMax() (n int) {
-	for _, m := range s.models {
+	n = promptBytesMax(0)
+	for _, m := range s.served() {
 		n = max(n, promptBytesMax(m.SeqLen))
 	}
 	return n

@@ -32,6 +32,7 @@ type choice struct {
 	inbox  []engine.Token // the engine never waits for a client
 	cached int            // tokens of the prompt that came from the prefix cache
 	at     timeline
+	finish engine.Finish // "": it is not over
 }
 
 // delta is what a token adds to a choice.
@@ -121,7 +122,8 @@ func (m *servedModel) submit(ctx context.Context, s *settings, g generation) ([]
 	if err := key.admit(time.Now(), usageOf(list).Prompt, func() error { return m.engine.Add(requests...) }); err != nil {
 		return nil, engineError(err)
 	}
-	recordOf(ctx).choices = list
+	rec := recordOf(ctx)
+	rec.choices, rec.settings = list, s
 	return list, nil
 }
 
@@ -213,6 +215,7 @@ func (c *choice) end(reason engine.Finish) {
 	c.cancel()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.finish = reason
 	c.model.metrics.ended(c.at, reason, len(c.request.Prompt), c.tokens)
 }
 

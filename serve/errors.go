@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/skein-ml/skein/serve/finetuning"
 )
 
 // problem is an error as OpenAI's clients read it.
@@ -41,6 +43,8 @@ func problemOf(err error) *problem {
 	switch err := err.(type) { //nolint:errorlint // problems are never wrapped
 	case *problem:
 		return err
+	case *finetuning.Error:
+		return &problem{status: err.Status, Message: err.Message, Type: "invalid_request_error", Param: err.Param, Code: &err.Code}
 	default:
 		return &problem{status: http.StatusInternalServerError, Message: err.Error(), Type: "server_error"}
 	}

@@ -18,6 +18,7 @@ import (
 	"sync"
 
 	"github.com/skein-ml/skein/internal/spelling"
+	"github.com/skein-ml/skein/serve/finetuning"
 )
 
 // apiKey is an entry of the key file. A nil key has no limits: that of a server without a file, or [Options].Key.
@@ -28,6 +29,8 @@ type apiKey struct {
 	Models   []string `json:"models"` // names, or prefixes with a star; left out: all
 	Requests int      `json:"requestsPerMinute"`
 	Tokens   int      `json:"tokensPerMinute"`
+	Train    *bool    `json:"train"` // whether it may use the routes for fine-tuning; left out: it may
+	Admin    bool     `json:"admin"` // it may load and unload models
 
 	used *allowance // it outlasts a reload
 }
@@ -47,6 +50,11 @@ func (k *apiKey) allows(model string) bool {
 		prefix, star := strings.CutSuffix(pattern, "*")
 		return model == pattern || star && strings.HasPrefix(model, prefix)
 	})
+}
+
+// allowsTuned tells whether the key may use the result of a job, which knows its owner's data: it is the owner, or names the model.
+func (k *apiKey) allowsTuned(m finetuning.Model) bool {
+	return k == nil || k.Name == m.Owner || k.restricted() && k.allows(m.Name)
 }
 
 type apiKeyKey struct{}
@@ -145,7 +153,7 @@ func parseKeys(text []byte) (map[digest]*apiKey, error) {
 		} else if err != nil && strings.Contains(err.Error(), "unknown field") {
 			what = unknownField(text)
 		}
-		return nil, errors.New(what + "; write a list of objects with name, key or sha256, and optionally models, requestsPerMinute and tokensPerMinute")
+		return nil, errors.New(what + "; write a list of objects with name, key or sha256, and optionally models, requestsPerMinute, tokensPerMinute, train and admin")
 	}
 	keys, names := map[digest]*apiKey{}, map[string]bool{}
 	for i := range list {
@@ -166,7 +174,7 @@ func parseKeys(text []byte) (map[digest]*apiKey, error) {
 	return keys, nil
 }
 
-var keyFields = []string{"name", "key", "sha256", "models", "requestsPerMinute", "tokensPerMinute"}
+var keyFields = []string{"name", "key", "sha256", "models", "requestsPerMinute", "tokensPerMinute", "train", "admin"}
 
 // unknownField says which entry of a key file has an unknown field. The field is shown only if it is a misspelling of a
 // known one: any other word may be a key.

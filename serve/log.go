@@ -15,9 +15,10 @@ import (
 // record is what is logged of a request.
 type record struct {
 	http.ResponseWriter
-	status  int
-	key     string // its name
-	choices []*choice
+	status   int
+	key      string // its name
+	choices  []*choice
+	settings *settings // of the choices
 }
 
 // WriteHeader implements http.ResponseWriter.
@@ -31,7 +32,7 @@ func (r *record) Unwrap() http.ResponseWriter { return r.ResponseWriter }
 
 type recordKey struct{}
 
-// recordOf is the record of a request. Without a log it is one that nobody reads.
+// recordOf is the record of a request. Without a log and traces it is one that nobody reads.
 func recordOf(ctx context.Context) *record {
 	if r, ok := ctx.Value(recordKey{}).(*record); ok {
 		return r
@@ -45,11 +46,12 @@ var polled = []string{pathHealth, pathLiveness, pathReadiness, pathMetrics}
 // statusLeft is logged where the client has left before it was answered, as nginx has it.
 const statusLeft = 499
 
-// logged answers a request and writes a line about it.
-func (s *Server) logged(w http.ResponseWriter, r *http.Request) {
+// observed answers a request, and then reports it to the log and as a span.
+func (s *Server) observed(w http.ResponseWriter, r *http.Request) {
 	began := time.Now()
 	rec := &record{ResponseWriter: w}
-	s.mux.ServeHTTP(rec, r.WithContext(context.WithValue(r.Context(), recordKey{}, rec)))
+	r = r.WithContext(context.WithValue(r.Context(), recordKey{}, rec))
+	s.mux.ServeHTTP(rec, r)
 	switch {
 	case rec.status == 0 && r.Context().Err() != nil:
 		rec.status = statusLeft
@@ -59,6 +61,13 @@ func (s *Server) logged(w http.ResponseWriter, r *http.Request) {
 	if slices.Contains(polled, r.URL.Path) && rec.status == http.StatusOK {
 		return // asked every few seconds
 	}
+	s.trace(r, rec, began)
+	if s.Log != nil {
+		s.log(r, rec, began)
+	}
+}
+
+func (s *Server) log(r *http.Request, rec *record, began time.Time) {
 	line := fmt.Sprintf("%s %s %.100s %d", began.Format(time.DateTime), r.Method, r.URL.EscapedPath(), rec.status)
 	if rec.choices != nil {
 		u := usageOf(rec.choices)
@@ -68,7 +77,7 @@ func (s *Server) logged(w http.ResponseWriter, r *http.Request) {
 	if rec.key != "" {
 		line += ", key " + rec.key
 	}
-	if keys := w.Header().Get(ignoredHeader); keys != "" {
+	if keys := rec.Header().Get(ignoredHeader); keys != "" {
 		line += ", ignored: " + keys
 	}
 	s.logging.Lock()

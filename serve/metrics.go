@@ -140,5 +140,11 @@ func (s *Server) scrape(w http.ResponseWriter, r *http.Request) {
 		problemOf(err).write(w, r)
 		return
 	}
-	promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
+	all := prometheus.Gatherers{s.registry}
+	for _, m := range s.served() {
+		if m.registry != nil {
+			all = append(all, m.registry)
+		}
+	}
+	promhttp.HandlerFor(all, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
 }

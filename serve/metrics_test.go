@@ -1,7 +1,9 @@
 package serve
 
 import (
+	"encoding/json"
 	"net/http"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -40,4 +42,52 @@ func TestMetricsHaveTheNamesOfVLLM(t *testing.T) {
 	has("num_requests_waiting 3", "num_requests_running 1")
 	waiting.Body.Close()
 	has("num_requests_waiting 0", `request_success_total.*"abort" 3`, "e2e_request_latency_seconds_count 2")
+}
+
+func TestTheDashboardAsksForSeriesThatTheServerHas(t *testing.T) {
+	t.Parallel()
+	_, web := start(t, Options{})
+	_, exposed := get(t, web, "/metrics")
+	text, err := os.ReadFile("../examples/grafana/serve.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var board struct {
+		Templating struct{ List []struct{ Definition string } }
+		Panels     []struct {
+			Targets []struct{ Expr, LegendFormat string }
+		}
+	}
+	if err := json.Unmarshal(text, &board); err != nil {
+		t.Fatal(err)
+	}
+	queries := []string{board.Templating.List[1].Definition}
+	for _, p := range board.Panels {
+		for _, q := range p.Targets {
+			queries = append(queries, q.Expr+" "+q.LegendFormat)
+		}
+	}
+	selector, label := regexp.MustCompile(`(rate\()?([a-z]+[:_][a-z0-9_]+)\{`), regexp.MustCompile(`(\w+)=~?"|by \((\w+)(?:, (\w+))?\)|\{\{(\w+)\}\}|, (\w+)\)$`)
+	for _, q := range queries {
+		selectors := selector.FindAllStringSubmatch(q, -1)
+		if len(selectors) == 0 {
+			t.Errorf("%s asks for nothing", q)
+		}
+		for _, m := range selectors {
+			series := regexp.MustCompile(`(?m)^` + m[2] + `[{ ].*$`).FindString(exposed)
+			if gauge := strings.Contains(exposed, "# TYPE "+m[2]+" gauge"); series == "" || gauge == (m[1] != "") {
+				t.Errorf("%s: %s is not there, or a rate of a gauge, or a counter without one", q, m[2])
+			}
+			for _, names := range label.FindAllStringSubmatch(q, -1) {
+				for _, name := range names[1:] {
+					if name != "" && !strings.Contains(strings.ReplaceAll(series, "{", ","), ","+name+`="`) {
+						t.Errorf("%s: %s has no label %s", q, series, name)
+					}
+				}
+			}
+		}
+	}
+	if len(queries) < 15 {
+		t.Errorf("the dashboard has %d queries", len(queries))
+	}
 }

@@ -4,28 +4,106 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 )
 
+// served are the models that stay in memory.
+func (s *Server) served() []*servedModel {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.models
+}
+
+func indexOf(models []*servedModel, name string) int {
+	return slices.IndexFunc(models, func(m *servedModel) bool { return m.Name == name })
+}
+
+// hold returns one of the served models, which is not freed until ctx ends; nil: there is none of that name.
+func (s *Server) hold(ctx context.Context, name string) *servedModel {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	i := indexOf(s.models, name)
+	if i < 0 {
+		return nil
+	}
+	for m := s.models[i]; m != nil; m = m.base {
+		m.users.Add(1)
+		context.AfterFunc(ctx, m.users.Done)
+	}
+	return s.models[i]
+}
+
 // model is the model that a request names; one that names none gets the first that its key allows.
 func (s *Server) model(ctx context.Context, name string) (*servedModel, error) {
-	for _, m := range s.models {
-		if (name == "" || m.Name == name) && keyOf(ctx).allows(m.Name) {
-			return m, nil
-		}
+	if name == "" {
+		name = s.firstAllowed(ctx)
 	}
-	if name == "" { // the key may be one for adapters of the folder alone
-		if allowed := s.infos(ctx); len(allowed) > 0 {
-			name = allowed[0].ID
-		}
-	}
-	if s.pool != nil && keyOf(ctx).allows(name) {
-		if m, err := s.pool.acquire(ctx, name); m != nil || err != nil {
+	for _, name := range aliases(name) {
+		if m, err := s.find(ctx, name); m != nil || err != nil {
 			return m, err
 		}
 	}
 	return nil, s.noModel(ctx, name)
+}
+
+func (s *Server) firstAllowed(ctx context.Context) string {
+	for _, m := range s.served() {
+		if keyOf(ctx).allows(m.Name) {
+			return m.Name
+		}
+	}
+	if allowed := s.infos(ctx); len(allowed) > 0 { // the key is one for adapters alone
+		return allowed[0].ID
+	}
+	return ""
+}
+
+var snapshot = regexp.MustCompile(`^(.+)-\d{4}-\d{2}-\d{2}$`)
+
+// aliases are the names under which a model is looked for: programs name OpenAI's with a date, as gpt-4o-mini-2024-07-18.
+func aliases(name string) []string {
+	if parts := snapshot.FindStringSubmatch(name); parts != nil {
+		return parts
+	}
+	return []string{name}
+}
+
+// find returns a model that the request's key may use, and holds it until ctx ends; nil: there is none of that name.
+func (s *Server) find(ctx context.Context, name string) (*servedModel, error) {
+	if keyOf(ctx).allows(name) {
+		if m := s.hold(ctx, name); m != nil {
+			return m, nil
+		}
+		if base, dir := s.pooled(name); base != nil {
+			return s.adapter(ctx, base.Name, name, dir)
+		}
+	}
+	if s.FineTuning != nil {
+		if m, ok := s.FineTuning.Model(name); ok && keyOf(ctx).allowsTuned(m) {
+			return s.adapter(ctx, m.Base.Name, name, m.Dir)
+		}
+	}
+	return nil, nil
+}
+
+// pooled finds an adapter that is loaded when a request names it, and the model that it is over; nil: there is none.
+func (s *Server) pooled(name string) (base *servedModel, dir string) {
+	for _, m := range s.served() {
+		if dir := m.pool.folder(name); dir != "" {
+			return m, dir
+		}
+	}
+	return nil, ""
+}
+
+// adapter returns the adapter in a folder, over a served model; nil: one of them is gone.
+func (s *Server) adapter(ctx context.Context, over, name, dir string) (*servedModel, error) {
+	if base := s.hold(ctx, over); base != nil && base.pool != nil {
+		return base.pool.acquire(ctx, name, dir)
+	}
+	return nil, nil
 }
 
 // noModel does not tell a model that is not there from one that the key does not allow.
@@ -65,16 +143,35 @@ func (m *servedModel) info() modelInfo {
 
 // infos describe the models that a request may use.
 func (s *Server) infos(ctx context.Context) []modelInfo {
-	all := []modelInfo{}
-	for _, m := range s.models {
-		all = append(all, m.info())
+	all, seen, models := []modelInfo{}, map[string]bool{}, s.served()
+	add := func(m modelInfo, allowed bool) {
+		if allowed && !seen[m.ID] {
+			all, seen[m.ID] = append(all, m), true
+		}
 	}
-	if s.pool != nil {
-		all = append(all, slices.DeleteFunc(s.pool.infos(), func(a modelInfo) bool {
-			return slices.ContainsFunc(s.models, func(m *servedModel) bool { return m.Name == a.ID })
-		})...)
+	for _, m := range models {
+		add(m.info(), keyOf(ctx).allows(m.Name))
 	}
-	return slices.DeleteFunc(all, func(m modelInfo) bool { return !keyOf(ctx).allows(m.ID) })
+	for _, m := range models {
+		for _, a := range m.pool.infos() {
+			add(a, keyOf(ctx).allows(a.ID))
+		}
+	}
+	if s.FineTuning != nil {
+		for _, m := range s.FineTuning.Models() {
+			if i := indexOf(models, m.Base.Name); i >= 0 && models[i].pool != nil {
+				add(models[i].adapterInfo(m.Name, m.Dir, m.Created), keyOf(ctx).allowsTuned(m))
+			}
+		}
+	}
+	return all
+}
+
+// adapterInfo describes an adapter over the model, loaded or not.
+func (m *servedModel) adapterInfo(name, dir string, created int64) modelInfo {
+	a := m.info()
+	a.ID, a.Parent, a.Root, a.Created = name, m.Name, dir, created
+	return a
 }
 
 func (s *Server) list(w http.ResponseWriter, r *http.Request) error {
@@ -84,9 +181,10 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) error {
 
 func (s *Server) retrieve(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("id")
-	for _, m := range s.infos(r.Context()) {
-		if name == "" || m.ID == name {
-			writeJSON(w, http.StatusOK, m)
+	all := s.infos(r.Context())
+	for _, name := range aliases(name) {
+		if i := slices.IndexFunc(all, func(m modelInfo) bool { return name == "" || m.ID == name }); i >= 0 {
+			writeJSON(w, http.StatusOK, all[i])
 			return nil
 		}
 	}

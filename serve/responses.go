@@ -26,6 +26,7 @@ type responsesRequest struct {
 	Include     []string          `json:"include"`
 	Metadata    map[string]string `json:"metadata"`
 	Stream      bool              `json:"stream"`
+	Store       *bool             `json:"store"` // false: its output is not kept for item_reference
 
 	// Those of vLLM:
 	TopK int    `json:"top_k"`
@@ -36,11 +37,15 @@ type responsesRequest struct {
 	Conversation json.RawMessage `json:"conversation"`
 	Prompt       json.RawMessage `json:"prompt"`
 	Background   bool            `json:"background"`
+
+	items *itemCache
+	owner string // the name of its key
 }
 
 // inputItem is a message, a function call or its output.
 type inputItem struct {
 	Type      string `json:"type"`
+	ID        string `json:"id"`
 	Role      string `json:"role"`
 	Content   parts  `json:"content"`
 	CallID    string `json:"call_id"`
@@ -50,7 +55,7 @@ type inputItem struct {
 }
 
 func (s *Server) responses(w http.ResponseWriter, r *http.Request) error {
-	var q responsesRequest
+	q := responsesRequest{items: &s.items, owner: keyOf(r.Context()).name()}
 	if err := s.readJSON(w, r, &q); err != nil {
 		return err
 	}
@@ -119,13 +124,28 @@ func (q *responsesRequest) messages() ([]json.RawMessage, error) {
 	if json.Unmarshal(q.Input, &items) != nil || len(items) == 0 {
 		return nil, refuse("input", "input is a text, or a list of messages, function calls and their outputs")
 	}
+	referenced := 0 // bytes
 	for i, raw := range items {
 		var item inputItem
 		if json.Unmarshal(raw, &item) != nil {
 			return nil, refuse("input", fmt.Sprintf("input[%d] is no message, function call or output of one", i))
 		}
-		if err := item.addTo(&t); err != nil {
-			return nil, err
+		if item.Type != "item_reference" && (item.Type != "" || item.Role != "") { // a reference may leave out its type
+			if err := item.addTo(&t); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		earlier, ok := q.items.find(itemKey{q.owner, item.ID})
+		switch referenced += len(earlier.text); {
+		case !ok:
+			return nil, refuse("input", fmt.Sprintf("input refers to the item %.60q, which this server does not have (any more): set store to false, and send the whole conversation", item.ID))
+		case referenced > settingsMax:
+			return nil, tooLarge("what input refers to", settingsMax)
+		case earlier.callID != "":
+			t.call(earlier.callID, earlier.function, earlier.text)
+		default:
+			t.text("assistant", earlier.text)
 		}
 	}
 	return t.messages(), nil
@@ -133,9 +153,6 @@ func (q *responsesRequest) messages() ([]json.RawMessage, error) {
 
 func (item *inputItem) addTo(t *transcript) (err error) {
 	var text string
-	if item.Type == "" && item.Role == "" { // a reference may leave out its type
-		item.Type = "item_reference"
-	}
 	switch cmp.Or(item.Type, "message") {
 	case "message":
 		if item.Content == nil {
@@ -149,8 +166,6 @@ func (item *inputItem) addTo(t *transcript) (err error) {
 		text, err = item.Output.joined("input", "")
 		t.result(item.CallID, text)
 	case "reasoning": // another model's, and mostly encrypted
-	case "item_reference":
-		return notStored("input", "item_reference")
 	default:
 		return refuse("input", fmt.Sprintf("input of the type %.60q is not offered: message, function_call and function_call_output are", item.Type))
 	}

@@ -122,7 +122,7 @@ func TestWhatResponsesDoNotOfferIsRefusedByName(t *testing.T) {
 	for body, want := range map[string]string{
 		`{}`:                         "input: input is a text",
 		`{"input":[7]}`:              "input: input[0] is no message",
-		`{"input":[{"id":"msg_1"}]}`: "input: item_reference is not offered, because this server stores no",
+		`{"input":[{"id":"msg_1"}]}`: "input: input refers to the item \"msg_1\", which this server does not have",
 		`{"input":"a","previous_response_id":"r"}`:                       "previous_response_id: previous_response_id is not offered",
 		`{"input":"a","background":true}`:                                "background: background is not offered",
 		`{"input":"a","max_output_tokens":-1}`:                           "max_output_tokens: max_output_tokens must not",

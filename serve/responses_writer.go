@@ -11,6 +11,7 @@ import (
 
 // responseWriter writes a choice as a response, whole or as events.
 type responseWriter struct {
+	request  *responsesRequest
 	model    *servedModel
 	choice   *choice
 	stream   bool
@@ -35,7 +36,7 @@ func newResponseWriter(q *responsesRequest, m *servedModel, c *choice) *response
 	if q.Metadata == nil {
 		q.Metadata = map[string]string{}
 	}
-	return &responseWriter{model: m, choice: c, stream: q.Stream, output: []object{}, response: object{
+	return &responseWriter{request: q, model: m, choice: c, stream: q.Stream, output: []object{}, response: object{
 		"id": newID("resp_"), "object": "response", "created_at": time.Now().Unix(), "model": m.Name, "status": "in_progress", "output": []object{},
 		"error": nil, "incomplete_details": nil, "usage": nil, "previous_response_id": nil, "store": false, "background": false, "truncation": "disabled",
 		"instructions": q.Instructions, "metadata": q.Metadata, "max_output_tokens": q.MaxTokens, "temperature": c.request.Temperature, "top_p": topP,
@@ -148,6 +149,13 @@ func (x *responseWriter) close(b *block) (err error) {
 	}
 	if err != nil {
 		return err
+	}
+	if q := x.request; q.Store == nil || *q.Store {
+		item := cachedItem{text: b.text.String()}
+		if b.call != nil {
+			item.callID, item.function = b.call.ID, b.call.Function.Name
+		}
+		q.items.add(itemKey{q.owner, x.itemID}, item)
 	}
 	x.output = append(x.output, x.item(b, status, part))
 	return x.send("response.output_item.done", object{"output_index": b.index, "item": x.output[b.index]})

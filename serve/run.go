@@ -9,13 +9,13 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/skein-ml/skein/device"
 	"github.com/skein-ml/skein/internal/console"
 	"github.com/skein-ml/skein/internal/reach"
+	"github.com/skein-ml/skein/serve/finetuning"
 	"github.com/skein-ml/skein/worker/admit"
 	"github.com/skein-ml/skein/worker/inference"
 )
@@ -33,6 +33,7 @@ type Config struct {
 	Adapters  []inference.Adapter // over the one model
 	Context   int                 // tokens of a prompt with its answer; 0: what the model takes, at most 4,096
 	Precision device.DType
+	Train     *finetuning.Config // nil: no jobs are taken
 
 	Listen          string // host:port
 	TLSCert, TLSKey string // PEM files; "": plain HTTP
@@ -66,7 +67,7 @@ func (c Config) Validate() error {
 		return fmt.Errorf("--adapter is for adapters over one MODEL, and %d are named", len(c.Models))
 	case c.AdapterDir != "" && len(c.Models) != 1:
 		return fmt.Errorf("--adapter-dir is for adapters over one MODEL, and %d are named", len(c.Models))
-	case c.AdapterDir != "" && c.AdaptersMax < 1:
+	case c.loadsAdapters() && c.AdaptersMax < 1:
 		return fmt.Errorf("--max-adapters is %d; give at least 1", c.AdaptersMax)
 	case (c.TLSCert == "") != (c.TLSKey == ""):
 		return errors.New("--tls-cert and --tls-key belong together")
@@ -74,6 +75,11 @@ func (c Config) Validate() error {
 		return fmt.Errorf("other machines reach %s: put a key that requests have to know into %s, or give --api-keys", c.Listen, KeyVariable)
 	case !reach.HereOnly(c.Listen) && c.TLSCert == "" && !c.Insecure:
 		return fmt.Errorf("other machines reach %s, and would send the key unencrypted: give --tls-cert and --tls-key, or --insecure if a proxy in front encrypts", c.Listen)
+	}
+	if c.Train != nil {
+		if err := finetuning.CheckSettings(c.Train.Settings); err != nil {
+			return err
+		}
 	}
 	taken := map[string]bool{}
 	for _, m := range c.Models {
@@ -93,13 +99,23 @@ func (c Config) Validate() error {
 	return nil
 }
 
+// loadsAdapters tells whether adapters may be loaded while the server runs.
+func (c Config) loadsAdapters() bool { return c.AdapterDir != "" || c.LoadFrom != "" || c.Train != nil }
+
 // Run loads the models and answers requests until ctx ends. Then it drains.
-func Run(ctx context.Context, c Config) error {
+func Run(ctx context.Context, c Config) (err error) {
 	if err := c.Validate(); err != nil {
 		return err
 	}
 	if err := c.checkFiles(); err != nil {
 		return err
+	}
+	if c.Train != nil {
+		if c.FineTuning, err = finetuning.Open(*c.Train); err != nil {
+			return err
+		}
+		defer c.FineTuning.Close()
+		defer context.AfterFunc(ctx, c.FineTuning.Stop)() // a job saves its step while requests finish
 	}
 	listener, scheme, err := c.listen() // before the models are loaded, which takes a while
 	if err != nil {
@@ -116,12 +132,13 @@ func Run(ctx context.Context, c Config) error {
 		_ = web.Close()
 		_ = listener.Close() // if Serve has not begun yet
 	}
-	l := &loader{Config: c}
-	defer l.closeDevices()
-	s, err := l.server(ctx)
+	s, err := c.server(ctx)
 	if front.open(s); err != nil {
 		shutDown()
 		return err
+	}
+	if c.FineTuning != nil {
+		c.FineTuning.Start() // jobs plan with the memory that the models have left
 	}
 	if c.Ready != nil {
 		c.Ready(fmt.Sprintf("%s://%s/v1", scheme, listener.Addr()), s.names(ctx))
@@ -140,7 +157,7 @@ func Run(ctx context.Context, c Config) error {
 	return errors.Join(err, s.Close())
 }
 
-// checkFiles shows a fault in the key file or the folder of adapters before the models are loaded.
+// checkFiles shows a fault in the key file or a folder before the models are loaded.
 func (c Config) checkFiles() error {
 	if c.AdapterDir != "" {
 		if _, err := os.ReadDir(c.AdapterDir); err != nil {
@@ -148,6 +165,11 @@ func (c Config) checkFiles() error {
 		}
 		if _, err := os.Stat(filepath.Join(c.AdapterDir, "adapter_config.json")); err == nil {
 			return fmt.Errorf("--adapter-dir %s is an adapter itself: name the folder above it, or give it as --adapter", c.AdapterDir)
+		}
+	}
+	if c.LoadFrom != "" {
+		if _, err := os.ReadDir(c.LoadFrom); err != nil {
+			return fmt.Errorf("--load-from: %w; name a folder of this machine that has the models and adapters", err)
 		}
 	}
 	if c.KeyFile == "" {
@@ -176,68 +198,4 @@ func (c Config) listen() (_ net.Listener, scheme string, err error) {
 		return listener, "http", nil
 	}
 	return tls.NewListener(listener, &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}), "https", nil
-}
-
-// loader loads the models of a configuration.
-type loader struct {
-	Config
-	devices []device.Device
-}
-
-func (l *loader) closeDevices() {
-	for _, d := range l.devices {
-		_ = d.Close() // nothing was written through it
-	}
-}
-
-// server loads all models and starts their engines.
-func (l *loader) server(ctx context.Context) (*Server, error) {
-	var models []Model
-	for _, source := range l.Models {
-		env, err := l.Env()
-		if err != nil {
-			return nil, err
-		}
-		l.devices = append(l.devices, env.Device)
-		weights := map[device.Forms]string{device.FormQ8: "q8", device.FormQ4: "q4"}[env.Weights]
-		l.Fingerprint = strings.TrimSpace("skein " + env.Program + " " + env.Device.Info().Class + " " + weights)
-		more, err := l.load(ctx, env, source)
-		if err != nil {
-			return nil, err
-		}
-		models = append(models, more...)
-	}
-	return New(models, l.Options)
-}
-
-// load loads a model, with the adapters over it behind.
-func (l *loader) load(ctx context.Context, env admit.Env, source Source) ([]Model, error) {
-	path, _, err := admit.FetchModel(ctx, env, source.Path, "")
-	if err != nil {
-		return nil, err
-	}
-	if len(l.Adapters) == 0 && l.AdapterDir == "" {
-		m, err := inference.Load(ctx, env, path, "", l.Context, l.Precision)
-		return []Model{{Name: source.Name, Loaded: m}}, err
-	}
-	adapters := make([]inference.Adapter, len(l.Adapters))
-	for i, a := range l.Adapters {
-		if a.Path, _, err = admit.FetchModel(ctx, env, a.Path, path); err != nil {
-			return nil, err
-		}
-		adapters[i] = a
-	}
-	all, err := inference.LoadBeside(ctx, env, path, adapters, l.Context, l.Precision)
-	if more, ok := errors.AsType[*inference.NotBesideError](err); ok {
-		return nil, fmt.Errorf("%w; `skein serve %s` serves it by itself", more.Err, console.ShellWord(more.Adapter.Name+"="+more.Adapter.Path))
-	}
-	if err != nil {
-		return nil, err
-	}
-	last := len(all) - 1
-	list := []Model{{Name: source.Name, Loaded: all[last]}}
-	for i, m := range all[:last] {
-		list = append(list, Model{Name: adapters[i].Name, Parent: source.Name, Loaded: m})
-	}
-	return list, nil
 }

@@ -17,27 +17,35 @@ import (
 
 	"github.com/skein-ml/skein/eval/engine"
 	"github.com/skein-ml/skein/internal/monitor"
+	"github.com/skein-ml/skein/internal/otlp"
 	"github.com/skein-ml/skein/model"
+	"github.com/skein-ml/skein/serve/finetuning"
 	"github.com/skein-ml/skein/worker/inference"
 )
 
 // Model is a loaded model with the name by which requests ask for it.
 type Model struct {
 	Name   string
-	Parent string // the name of the model that this adapter is over; the two share their memory
+	Parent string    // the name of the model that this adapter is over; the two share their memory
+	Base   bool      // [inference.LoadBeside] has loaded it, so adapters can be loaded over it later
+	Device io.Closer // is closed after the model; nil: it is the caller's
 	*inference.Loaded
 }
 
 // Options say how requests are answered.
 type Options struct {
-	Key         string            // admits a request; without it and KeyFile this machine may ask
-	KeyFile     string            // named keys with their limits
-	Engine      engine.Config     // of each model
-	AdapterDir  string            // its folders are adapters over the first model, which [inference.LoadBeside] has loaded; "": none
-	AdaptersMax int               // of them in memory
-	Fingerprint string            // changes with everything that may change an answer
-	Note        func(text string) // is told what an operator should know; may be nil
-	Log         io.Writer         // gets a line for each request; nil: none is written
+	Key         string                                       // admits a request; without it and KeyFile this machine may ask
+	KeyFile     string                                       // named keys with their limits
+	Engine      engine.Config                                // of each model
+	AdapterDir  string                                       // its folders are adapters over the first model, which [inference.LoadBeside] has loaded; "": none
+	AdaptersMax int                                          // in memory over one model, of those that are loaded when a request names them
+	LoadFrom    string                                       // the folder from which requests may load models and adapters; "": they may not
+	Load        func(context.Context, Source) (Model, error) // loads a model for such a request
+	FineTuning  *finetuning.Service                          // answers the routes for files and jobs; nil: they are refused. The caller starts and closes it
+	Traces      *otlp.Collector                              // gets a span for each request; nil: nobody does
+	Fingerprint string                                       // changes with everything that may change an answer
+	Note        func(text string)                            // is told what an operator should know; may be nil
+	Log         io.Writer                                    // gets a line for each request; nil: none is written
 }
 
 func (o Options) note(format string, args ...any) {
@@ -58,67 +66,95 @@ type servedModel struct {
 	fingerprint  string
 	template     string
 	special      map[string]string
+	base         *servedModel   // of an adapter
+	users        sync.WaitGroup // requests that hold it, or an adapter over it
+
+	// Of a whole model:
+	pool     *adapterPool // nil: no adapters can be loaded over it
+	device   io.Closer
+	registry *prometheus.Registry
+	halt     func() // stops its engine, and waits for that
 }
 
 // Server answers requests. Close it when done.
 type Server struct {
 	Options
-	models   []*servedModel
 	mux      *http.ServeMux
+	running  context.Context // of all engines
 	stop     context.CancelFunc
-	work     sync.WaitGroup
-	pool     *adapterPool // nil: there is no folder of adapters
-	keys     *keyFile     // nil: there is none
+	work     sync.WaitGroup // the engines
+	retiring sync.WaitGroup // models that are unloaded, and wait for their last request
+	keys     *keyFile       // nil: there is none
 	inFlight inFlight
+	items    itemCache
 	registry *prometheus.Registry
-	logging  sync.Mutex // one line at a time
+	logging  sync.Mutex    // one line at a time
+	first    string        // the name of the model that AdapterDir is for
+	loading  chan struct{} // its one place is held by the request that loads or unloads
+
+	mu     sync.RWMutex
+	models []*servedModel // adapters after their base; the slice is replaced, never written to
 }
 
 // New makes a server of loaded models, and closes them with itself. The first model answers where a request names none.
-func New(models []Model, o Options) (*Server, error) {
-	ctx, stop := context.WithCancel(context.Background())
-	s := &Server{Options: o, mux: http.NewServeMux(), stop: stop, registry: monitor.NewRegistry(), inFlight: inFlight{idle: make(chan struct{})}}
+func New(models []Model, o Options) (_ *Server, err error) {
+	s := &Server{Options: o, mux: http.NewServeMux(), registry: monitor.NewRegistry(), inFlight: inFlight{idle: make(chan struct{})},
+		first: models[0].Name, loading: make(chan struct{}, 1)}
+	s.running, s.stop = context.WithCancel(context.Background())
 	for _, n := range models {
-		s.models = append(s.models, &servedModel{Loaded: n.Loaded, Name: n.Name, Parent: n.Parent, created: time.Now().Unix(), fingerprint: o.Fingerprint, template: n.Files.Template})
+		s.models = append(s.models, s.newModel(n))
 	}
 	if o.KeyFile != "" {
-		var err error
 		if s.keys, err = openKeyFile(o.KeyFile, o.note); err != nil {
 			return nil, errors.Join(err, s.Close())
 		}
 	}
 	for _, m := range s.models {
-		if err := s.start(ctx, m); err != nil {
+		if err := s.start(m); err != nil {
 			return nil, errors.Join(err, s.Close())
 		}
-	}
-	if o.AdapterDir != "" {
-		s.pool = newAdapterPool(o.AdapterDir, s.models[0], o.AdaptersMax)
 	}
 	s.routes()
 	return s, nil
 }
 
-// start starts the engine of a model and of the adapters over it.
-func (s *Server) start(ctx context.Context, m *servedModel) (err error) {
-	if m.special, err = m.Files.Special(); err != nil || m.Parent != "" {
+func (s *Server) newModel(n Model) *servedModel {
+	m := &servedModel{Loaded: n.Loaded, Name: n.Name, Parent: n.Parent, created: time.Now().Unix(), fingerprint: s.Fingerprint, template: n.Files.Template, device: n.Device}
+	if n.Name == s.first && s.AdapterDir != "" {
+		m.pool = newAdapterPool(s.AdapterDir, m, s.AdaptersMax)
+	} else if n.Base {
+		m.pool = newAdapterPool("", m, s.AdaptersMax)
+	}
+	return m
+}
+
+// start starts the engine of a whole model, or has an adapter answer through that of its base.
+func (s *Server) start(m *servedModel) (err error) {
+	if m.special, err = m.Files.Special(); err != nil {
 		return err
+	}
+	if m.Parent != "" {
+		m.over(s.models[indexOf(s.models, m.Parent)])
+		return nil
 	}
 	if m.engine, err = m.NewEngine(s.Engine); err != nil {
 		return err
 	}
-	m.constraints, m.metrics = newConstraintCache(m.Language), newMetrics(s.registry, m)
-	for _, x := range s.models {
-		if x.Parent == m.Name {
-			x.over(m)
-		}
-	}
-	s.work.Go(func() { m.engine.Run(ctx) })
+	m.registry = prometheus.NewRegistry()
+	m.constraints, m.metrics = newConstraintCache(m.Language), newMetrics(m.registry, m)
+	ctx, stop := context.WithCancel(s.running)
+	stopped := make(chan struct{})
+	m.halt = func() { stop(); <-stopped }
+	s.work.Go(func() {
+		defer close(stopped)
+		m.engine.Run(ctx)
+	})
 	return nil
 }
 
 // over has an adapter answer through the engine of its base.
 func (m *servedModel) over(base *servedModel) {
+	m.base = base
 	m.engine, m.metrics, m.adapter, m.constraints = base.engine, base.metrics, m.Transformer, newConstraintCache(m.Language)
 	if m.Language == base.Language {
 		m.constraints = base.constraints
@@ -127,26 +163,51 @@ func (m *servedModel) over(base *servedModel) {
 	}
 }
 
+// free frees a model that has no users. The adapters over it are freed before.
+func (m *servedModel) free() (err error) {
+	if m.base != nil {
+		if m.engine.Do(func() { m.engine.Forget(m.adapter); err = m.Close() }) == nil {
+			return err
+		}
+		m.base.halt()
+		return m.Close()
+	}
+	if m.halt != nil {
+		m.halt()
+	}
+	if m.pool != nil {
+		m.pool.close()
+	}
+	if err = m.Close(); m.device != nil {
+		_ = m.device.Close() // nothing was written through it
+	}
+	return err
+}
+
 // Stop ends all answers. Their clients, and those of later requests, are told that the server is stopping.
 func (s *Server) Stop() {
+	s.mu.Lock() // no engine is started after this
 	s.stop()
+	s.mu.Unlock()
 	s.work.Wait()
 }
 
 // Close ends all answers and frees the models, adapters before the one that they are over.
 func (s *Server) Close() (err error) {
 	s.Stop()
-	if s.pool != nil {
-		s.pool.close()
-	}
-	for _, m := range slices.Backward(s.models) {
-		err = errors.Join(err, m.Close())
+	s.retiring.Wait()
+	for _, m := range slices.Backward(s.served()) {
+		err = errors.Join(err, m.free())
 	}
 	return err
 }
 
 func (s *Server) routes() {
-	for pattern, answer := range map[string]route{
+	routes := map[string]route{
+		"POST /v1/load_lora_adapter":             s.administrative(s.loadAdapter),
+		"POST /v1/unload_lora_adapter":           s.administrative(s.unloadAdapter),
+		"POST /v1/load_model":                    s.administrative(s.loadModel),
+		"POST /v1/unload_model":                  s.administrative(s.unloadModel),
 		"POST /v1/chat/completions":              s.chat,
 		"POST /v1/completions":                   s.completion,
 		"POST /v1/responses":                     s.responses,
@@ -160,7 +221,11 @@ func (s *Server) routes() {
 		"GET /tokenizer_info":                    s.tokenizerInfo,
 		"POST /tokenize":                         s.tokenize,
 		"POST /detokenize":                       s.detokenize,
-	} {
+	}
+	for pattern, answer := range s.FineTuning.Routes() {
+		routes[pattern] = s.fineTuning(answer)
+	}
+	for pattern, answer := range routes {
 		s.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			if err := s.answer(w, r, answer); err != nil && r.Context().Err() == nil {
 				problemOf(err).write(w, r)
@@ -198,8 +263,8 @@ func (s *Server) answer(w http.ResponseWriter, r *http.Request, to route) error 
 // ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Request-Id", newID("req_"))
-	if s.Log != nil {
-		s.logged(w, r)
+	if s.Log != nil || s.Traces != nil {
+		s.observed(w, r)
 		return
 	}
 	s.mux.ServeHTTP(w, r)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -12,9 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skein-ml/skein/internal/console"
 	"github.com/skein-ml/skein/internal/vfs"
 	"github.com/skein-ml/skein/jobspec"
 	"github.com/skein-ml/skein/serve"
+	"github.com/skein-ml/skein/serve/finetuning"
 	"github.com/skein-ml/skein/worker/admit"
 )
 
@@ -27,9 +30,11 @@ type serveFlags struct {
 	weights              string // see weightsFlag
 	numericClass         string
 	threads              int
+	train                bool
+	training             finetuning.Config
 }
 
-func newServe(std streams) *cobra.Command {
+func newServe(std streams, eng engine) *cobra.Command {
 	var cfg serve.Config
 	var flags serveFlags
 	c := &cobra.Command{
@@ -42,37 +47,34 @@ file, an adapter or a name of the hub; NAME=MODEL gives it another name in reque
 With --adapter or --adapter-dir, one model is loaded once for many adapters, which requests
 choose by name. Requests are batched, and each gets the text that it would get alone. Only this
 machine is answered, unless there is a key in ` + serve.KeyVariable + ` or a file of --api-keys; then
---listen may name an address that others reach, with a certificate.`,
+--listen may name an address that others reach, with a certificate.
+
+With --train, it also takes OpenAI's fine-tuning jobs (/v1/files, /v1/fine_tuning/jobs),
+trains a LoRA adapter for each, and serves it under its ft: name.`,
 		Example: `  skein serve ./pronounce
   skein serve ./SmolLM2-135M-Instruct --adapter a=./pronounce-lora --adapter b=./polite-lora
-  skein serve tuned=./pronounce base=./SmolLM2-135M-Instruct --listen 127.0.0.1:8080 --at-once 4`,
+  skein serve tuned=./pronounce base=./SmolLM2-135M-Instruct --listen 127.0.0.1:8080 --at-once 4
+  skein serve gpt-4o-mini=./SmolLM2-135M-Instruct --train`,
 		Args: args("MODEL…"),
 		RunE: func(c *cobra.Command, args []string) error {
+			if !flags.train && (c.Flags().Changed("train-dir") || c.Flags().Changed("train-set")) {
+				return usageError{errors.New("--train-dir and --train-set are for the jobs of --train; add it")}
+			}
 			if err := flags.complete(&cfg, args); err != nil {
 				return err
 			}
-			printer := streams{out: std.err}.printer(outputText)
-			defer printer.Close()
-			if !flags.quiet {
-				cfg.Log = std.err
-			}
-			cfg.Env = func() (admit.Env, error) {
-				env, _, err := localEngine{}.env(flags.numericClass, flags.threads, "", printer.Emit)
-				env.Weights = inBits[flags.weights]
-				return env, err
-			}
-			cfg.Note = func(text string) { admit.Env{Emit: printer.Emit}.Note("%s", text) }
-			cfg.Ready = func(url string, models []string) {
-				fmt.Fprintf(std.out, "serving %s on %s, Ctrl-C ends it\n", strings.Join(models, ", "), url)
-			}
-			return serve.Run(c.Context(), cfg)
+			return flags.run(c.Context(), std, eng, cfg)
 		},
 	}
 	f := c.Flags()
 	f.StringVar(&cfg.Listen, "listen", "127.0.0.1:8000", "host:port for requests")
 	f.StringArrayVar(&flags.adapters, "adapter", nil, "NAME=PATH of an adapter for MODEL; may be repeated")
 	f.StringVar(&cfg.AdapterDir, "adapter-dir", "", "folder with a folder for each adapter over MODEL; each is loaded when a request names it")
-	f.IntVar(&cfg.AdaptersMax, "max-adapters", 32, "adapters of --adapter-dir that are in memory at once")
+	f.IntVar(&cfg.AdaptersMax, "max-adapters", 32, "adapters of --adapter-dir, --load-from and --train that are in memory at once, over each model")
+	f.StringVar(&cfg.LoadFrom, "load-from", "", "folder from which admin keys may load models and adapters while the server runs")
+	f.BoolVar(&flags.train, "train", false, "take fine-tuning jobs through OpenAI's API, and serve their results")
+	f.StringVar(&flags.training.Dir, "train-dir", "./finetuning", "folder for the uploads, jobs and results of --train")
+	f.StringArrayVar(&flags.training.Settings, "train-set", nil, "KEY=VALUE of the job file for all jobs of --train, as adapter.rank=32; may be repeated")
 	f.IntVar(&cfg.Context, "context", 0, "most tokens of prompt plus answer; 0 is the model's context length, at most 4096")
 	f.IntVar(&cfg.Engine.Batch, "at-once", 16, "most concurrent sequences per model; further requests wait")
 	f.IntVar(&cfg.Engine.PrefillChunk, "prefill-chunk", 256, "tokens of a prompt that are prefilled between two tokens of running answers; 0 is every prompt whole")
@@ -87,6 +89,31 @@ machine is answered, unless there is a key in ` + serve.KeyVariable + ` or a fil
 	weightsFlag(c, &flags.weights)
 	computeFlags(c, &flags.precision, &flags.numericClass, &flags.threads)
 	return c
+}
+
+// run serves until ctx ends.
+func (f *serveFlags) run(ctx context.Context, std streams, eng engine, cfg serve.Config) error {
+	printer := streams{out: std.err}.printer(outputText)
+	defer printer.Close()
+	if !f.quiet {
+		cfg.Log = std.err
+	}
+	cfg.Env = func() (admit.Env, error) {
+		env, _, err := localEngine{}.env(f.numericClass, f.threads, "", printer.Emit)
+		env.Weights = inBits[f.weights]
+		return env, err
+	}
+	cfg.Note = func(text string) { printer.Emit(console.Note{Text: text}) }
+	cfg.Ready = func(url string, models []string) {
+		fmt.Fprintf(std.out, "serving %s on %s, Ctrl-C ends it\n", strings.Join(models, ", "), url)
+	}
+	cfg.Traces = traces(cfg.Note)
+	defer cfg.Traces.Close()
+	f.training.Note = cfg.Note
+	f.training.Train = func(ctx context.Context, job *jobspec.Job, cache string, emit func(console.Event)) error {
+		return eng.Train(ctx, trainConfig{Job: job, Cache: cache}, emit)
+	}
+	return serve.Run(ctx, cfg)
 }
 
 // complete checks the command line, and puts what it says into a configuration.
@@ -110,6 +137,9 @@ func (f *serveFlags) complete(cfg *serve.Config, models []string) (err error) {
 			return err
 		}
 		cfg.Models = append(cfg.Models, serve.Source{Name: name, Path: path})
+	}
+	if f.train {
+		cfg.Train = &f.training
 	}
 	precision := jobspec.Precision(f.precision)
 	cfg.Key, cfg.Precision = os.Getenv(serve.KeyVariable), dtype(precision)

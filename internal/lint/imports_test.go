@@ -74,7 +74,8 @@ const policy = `
 	worker/admit < worker/publish, worker/forecast
 	worker/admit, worker/measure, eval/compare, eval/skills, eval/task, eval/judge < worker/inference
 	worker/publish, worker/inference, sweep < worker
-	worker/inference < serve
+	worker/publish < serve/finetuning
+	worker/inference, serve/finetuning < serve
 	worker, worker/forecast < advise
 
 	# Path of control. It moves names and numbers, never tensors: nothing of the

@@ -1,0 +1,189 @@
+package finetuning
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/skein-ml/skein/data"
+	"github.com/skein-ml/skein/internal/vfs"
+	"github.com/skein-ml/skein/jobspec"
+	"github.com/skein-ml/skein/worker/admit"
+	"github.com/skein-ml/skein/worker/pretrained"
+)
+
+// settable are the keys of the job file, or their beginnings, that an operator may set. The others are the request's, or make
+// something that can not be served beside its base.
+var settable = []string{
+	"adapter.rank", "adapter.alpha", "adapter.rankStabilized", "adapter.dropout", "adapter.targets", "adapter.layers", "model.quantize",
+	"data.learn", "data.tooLong", "train.microBatch", "train.precision", "train.numericClass", "train.activationCheckpointing",
+	"train.optimizer.", "train.schedule.", "resources.", "output.tensorboard", "output.mlflow", "output.experiment",
+}
+
+const learningRateKey = "train.optimizer.learningRate="
+
+// CheckSettings refuses settings with which no job would run, in the words of `skein serve`.
+func CheckSettings(settings []string) error {
+	for _, setting := range settings {
+		key, _, _ := strings.Cut(setting, "=")
+		if !slices.ContainsFunc(settable, func(k string) bool { return key == k || strings.HasSuffix(k, ".") && strings.HasPrefix(key, k) }) {
+			return fmt.Errorf("--train-set %s: give KEY=VALUE, with one of %s", setting, strings.ReplaceAll(strings.Join(settable, ", "), ".,", ".*,"))
+		}
+	}
+	r := record{header: header{ID: "job"}, Base: Base{Path: "base", Context: 64}, TrainingFile: "file"}
+	p := newRecipe(r, survey{examples: 100, tokens: 1000, longest: 16})
+	_, err := jobspec.Read("--train-set", strings.NewReader(p.text(r)), settings...)
+	return err
+}
+
+// survey is what a recipe follows from.
+type survey struct {
+	parameters       int64
+	examples, tokens int64 // of the training file, as far as they fit the context
+	longest          int   // tokens of an example of either file, likewise
+}
+
+// survey reads and tokenizes a job's files. A fault in them is an [*Error].
+func (s *Service) survey(ctx context.Context, r record) (v survey, err error) {
+	base, err := pretrained.Open(r.Base.Path)
+	if err != nil {
+		return v, err
+	}
+	defer base.Close()
+	language, err := base.Language()
+	if err != nil {
+		return v, err
+	}
+	v.parameters = base.Config().Params()
+	for _, p := range [][2]string{{"training_file", r.TrainingFile}, {"validation_file", r.ValidationFile}} {
+		param, id := p[0], p[1]
+		if id == "" {
+			continue
+		}
+		var refused error
+		err := data.Examples(ctx, vfs.OS, data.Spec{Train: []string{s.contentPath(id)}}, false, func(e data.Example) bool {
+			ids, _, err := admit.Tokens(language.Encoder, e)
+			if err != nil {
+				refused = &data.RowError{File: e.File, Line: e.Line, Err: err}
+			}
+			n := min(len(ids), r.Base.Context)
+			if v.longest = max(v.longest, n); param == "training_file" {
+				v.examples, v.tokens = v.examples+1, v.tokens+int64(n)
+			}
+			return err == nil && ctx.Err() == nil
+		})
+		if err := errors.Join(err, refused); err != nil {
+			return v, invalid(param, "%s", s.forClients(r, err.Error())).withCode(http.StatusBadRequest, "invalid_"+param)
+		}
+	}
+	return v, ctx.Err()
+}
+
+// recipe is how a job trains.
+type recipe struct {
+	hyperparameters
+	sequenceLength int
+	packing        bool
+	globalBatch    int64 // sequences
+	steps          int64 // an estimate, with packing
+	saveEvery      int64
+	epochSteps     int64 // a multiple of saveEvery
+	learningRate   float64
+}
+
+// newRecipe decides what a request leaves open. "auto" is three epochs, or as many as show 100 to 25,000 examples, in batches that
+// make about 1,500 steps.
+func newRecipe(r record, v survey) recipe {
+	const shownMin, shownMax, stepsUsual, batchUsual, unsavedMax = 100, 25_000, 1500, 8, 50
+	p := recipe{hyperparameters: r.Hyperparameters, sequenceLength: min(r.Base.Context, (v.longest+15)/16*16)}
+	examples := max(1, v.examples)
+	p.Epochs = cmp.Or(p.Epochs, auto(min(25, max(ceilDiv(shownMin, examples), min(3, shownMax/examples), 1))))
+	p.BatchSize = cmp.Or(p.BatchSize, auto(min(64, max(1, examples*int64(p.Epochs)/stepsUsual))))
+	p.Multiplier = cmp.Or(p.Multiplier, 1)
+
+	// Each example has a sequence of its own, so that a batch has exactly batch_size of them, unless most would be padding.
+	sequences := examples
+	if p.packing = 3*v.tokens < examples*int64(p.sequenceLength); p.packing {
+		sequences = max(1, ceilDiv(v.tokens, int64(p.sequenceLength)))
+	}
+	perSequence := float64(examples) / float64(sequences)
+	p.globalBatch = min(sequences, max(1, int64(math.Round(float64(p.BatchSize)/perSequence))))
+	p.steps = ceilDiv(sequences*int64(p.Epochs), p.globalBatch)
+	epoch := ceilDiv(sequences, p.globalBatch)
+	saves := ceilDiv(epoch, unsavedMax)
+	p.saveEvery = ceilDiv(epoch, saves)
+	p.epochSteps = p.saveEvery * saves
+
+	usual := jobspec.Suggest(jobspec.Seen{Name: r.ID, Parameters: v.parameters, Positions: r.Base.Context, Settings: slices.Concat(r.Settings, []string{"method=lora"})})
+	p.learningRate, _ = strconv.ParseFloat(usual.LearningRate, 64) // CheckSettings refuses what is no number
+	if !slices.ContainsFunc(r.Settings, isLearningRate) {
+		p.learningRate *= min(1, math.Sqrt(float64(p.globalBatch)*perSequence/batchUsual))
+	}
+	p.learningRate *= float64(p.Multiplier)
+	return p
+}
+
+func ceilDiv(a, b int64) int64 { return (a + b - 1) / b }
+
+func isLearningRate(setting string) bool { return strings.HasPrefix(setting, learningRateKey) }
+
+// text is the job file, whose paths start from the job's folder.
+func (p recipe) text(r record) string {
+	base, validation, eval := r.Base.Path, "", ""
+	if r.From != "" {
+		base = filepath.Join("..", r.From)
+	}
+	content := func(id string) string { return filepath.Join("..", "..", filesDir, id+".jsonl") }
+	if r.ValidationFile != "" {
+		validation, eval = "\n  validation: "+content(r.ValidationFile), fmt.Sprintf("eval: {every: %d steps}\n", p.epochSteps)
+	}
+	return fmt.Sprintf(`name: %s
+model: {base: %s}
+method: lora
+data:
+  train: %s%s
+  sequenceLength: %d
+  packing: %t
+  tooLong: truncate
+train:
+  epochs: %d
+  globalBatch: %d
+  optimizer: {learningRate: %.2e}
+  schedule: {kind: cosine, warmupSteps: %d, floor: 0.1}
+  seed: %d
+%scheckpoint: {every: %d steps, keep: 2, store: ./%s}
+output: {export: ./%s}
+`, r.ID, jobspec.Quoted(base), content(r.TrainingFile), validation, p.sequenceLength, p.packing, int(p.Epochs), p.globalBatch, p.learningRate,
+		p.steps/30, r.Seed, eval, p.saveEvery, storeName, modelName)
+}
+
+// jobFile reads a job's file with the settings that it was created with. Resources change no result, and are today's.
+func (s *Service) jobFile(r record) (*jobspec.Job, error) {
+	resource := func(setting string) bool { return strings.HasPrefix(setting, "resources.") }
+	settings := slices.DeleteFunc(slices.Clone(r.Settings), func(x string) bool { return resource(x) || isLearningRate(x) })
+	settings = append(settings, slices.DeleteFunc(slices.Clone(s.Settings), func(x string) bool { return !resource(x) })...)
+	return jobspec.ReadFile(s.jobPath(r.ID, jobFileName), settings...)
+}
+
+// forClients words a message of the trainer for the caller of a job, who knows files by their ids.
+func (s *Service) forClients(r record, text string) string {
+	for _, id := range []string{r.TrainingFile, r.ValidationFile} {
+		text = strings.ReplaceAll(text, s.contentPath(id), id)
+	}
+	return forClients(strings.NewReplacer("data.train", "training_file", "data.validation", "validation_file").Replace(text))
+}
+
+// dataAdvice is a clause that advises a key of the job file for data, which a request can not set.
+var dataAdvice = regexp.MustCompile(`; [^;]*\bdata\.(maxBadLines|columns|roles|encoding|chatTemplate)\b[^;]*`)
+
+func forClients(text string) string {
+	return fmt.Sprintf("%.2000s", strings.ReplaceAll(dataAdvice.ReplaceAllString(text, ""), "--set ", "skein serve --train-set "))
+}
