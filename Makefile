@@ -21,7 +21,7 @@ export CGO_ENABLED := 0
 # them. Skipped is long arithmetic on one goroutine; of the tokenizer, the one
 # test that shares a tokenizer runs.
 RACE := ./allreduce ./worker/agent ./checkpoint/... ./coordinator ./coordinator/raftlog ./data ./device/opaque ./internal/console \
-  ./internal/gossip ./internal/monitor ./internal/vfs ./proto/leader ./client ./fleet ./serve ./eval/engine
+  ./internal/gossip ./internal/monitor ./internal/vfs ./proto/leader ./client ./fleet ./serve/... ./eval/engine
 RACE_SKIP := TestOpaqueConforms/(Operations|Invariance)|TestOpaqueGivesTheBitsOfTheGenericPath|TestTheDemosPacksAreThoseOfPython|KilledAtAnyMoment|WhereverTheOldOneWasKilled|TestEveryDamagedByte|TestAZombieHarmsNothing|ByTheDefinition|OfTheDefinition|TestFramesAllocateNothing
 
 # All tests are compiled alike, and as make build does it, so that nothing is compiled twice. Many wait
@@ -228,6 +228,15 @@ parity: build oracle fetch ## live against PyTorch: SmolLM2's held-out loss, the
 .PHONY: loaders
 loaders: build fetch ## vLLM and llama.cpp themselves answer through adapters of every kind, or refuse them, as the user is told; 5 GB, once
 	@scripts/loaders.sh
+
+.PHONY: clients
+clients: build ## unmodified clients against skein serve: OpenAI's for Python and Node, Anthropic's, LangChain, the AI SDK, litellm, lm-eval; CHECKS=names selects
+	@scripts/clients.sh $(CHECKS)
+
+CHURN ?= 2m
+.PHONY: churn
+churn: ## 300 clients of skein serve for CHURN=2m, while adapters and a model are loaded, replaced and unloaded
+	@go test -v -tags invariants,$(TAGS) -vet=off -count=1 -timeout 24h -run ThreeHundredClients ./serve -churn $(CHURN) -churn-pause 2s | grep -Ev '^(=== |PASS|ok )'
 
 .PHONY: page-test
 page-test: ## the page: types of its scripts, and clicks in a real browser (chromium) beside a cluster whose leader is killed; SHOTS=DIR keeps pictures
