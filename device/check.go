@@ -273,7 +273,7 @@ func CheckGLUGrad(dGateUp, dy, gateUp Tensor, act Act) {
 // CheckActivate checks the operands of Activate.
 func CheckActivate(y, x Tensor, act Act) {
 	c := check{"Activate"}
-	c.act(act == GELU || act == GELUTanh, act)
+	c.act(act >= GELU && act <= ReLU2, act)
 	c.float("x", x, x.Rows, x.Cols)
 	c.tensor("y", y, x.DT, x.Rows, x.Cols)
 }
@@ -281,7 +281,7 @@ func CheckActivate(y, x Tensor, act Act) {
 // CheckActivateGrad checks the operands of ActivateGrad.
 func CheckActivateGrad(dx, dy, x Tensor, act Act) {
 	c := check{"ActivateGrad"}
-	c.act(act == GELU || act == GELUTanh, act)
+	c.act(act >= GELU && act <= ReLU2, act)
 	c.float("x", x, x.Rows, x.Cols)
 	c.tensor("dy", dy, x.DT, x.Rows, x.Cols)
 	c.tensor("dx", dx, x.DT, x.Rows, x.Cols)

@@ -184,6 +184,8 @@ const (
 	OpEmbedGrad
 	OpLayerNormGrad
 	OpAttentionPaged
+	OpMix
+	OpMixGrad
 )
 
 // Shape has the sizes on which an operation's workspace depends; sizes that do not matter are zero.
@@ -200,6 +202,8 @@ type Shape struct {
 	Heads, KVHeads, HeadDim int
 	DocTokensMax            int // longest document, at most Seq
 	Pages                   int // for AttentionPaged: of all sequences together
+
+	Mixer MixerShape // for Mix and MixGrad
 }
 
 // Device is one compute device. Methods may be called from one goroutine at a
@@ -233,6 +237,7 @@ type Device interface {
 	Linears
 	Norms
 	Attentions
+	Mixers
 	Experts
 	Tokens
 	Updates
@@ -241,11 +246,12 @@ type Device interface {
 // Act is an activation function.
 type Act uint8
 
-// The activation functions. Activate does not have SiLU.
+// The activation functions. Activate does not have SiLU, and GLU does not have ReLU2.
 const (
 	SiLU     Act = iota // x·σ(x)
 	GELU                // x·Φ(x), Φ the normal distribution function
 	GELUTanh            // x·σ(2u), u = √(2/π)·(x + 0.044715·x³), which is x/2·(1 + tanh u)
+	ReLU2               // max(x, 0)²
 )
 
 // Epilogue is what a product adds to its sum before the only rounding: y = sum + Bias + Add.
@@ -313,7 +319,7 @@ type Norms interface {
 	GLU(s Stream, y, gateUp Tensor, act Act)
 	// GLUGrad: dGateUp from dy and gateUp; dGateUp may be gateUp.
 	GLUGrad(s Stream, dGateUp, dy, gateUp Tensor, act Act)
-	// Activate: y = act(x), of one shape and type; act is GELU or GELUTanh.
+	// Activate: y = act(x), of one shape and type; act is not SiLU.
 	Activate(s Stream, y, x Tensor, act Act)
 	// ActivateGrad: dx = dy·act'(x); dx may be x or dy.
 	ActivateGrad(s Stream, dx, dy, x Tensor, act Act)

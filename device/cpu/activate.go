@@ -73,12 +73,13 @@ func geluSlope(x float32) float32 {
 	return float32(cdf) + float32(x*float32(density))
 }
 
+func relu2(x float32) float32 { return max(x, 0) * max(x, 0) }
+
+func relu2Slope(x float32) float32 { return 2 * max(x, 0) }
+
 func activate(dt device.DType) func(y, x unsafe.Pointer, n int, act device.Act) {
 	return func(y, x unsafe.Pointer, n int, act device.Act) {
-		f := gelu
-		if act == device.GELUTanh {
-			f = geluTanh
-		}
+		f := [...]func(float32) float32{device.GELU: gelu, device.GELUTanh: geluTanh, device.ReLU2: relu2}[act]
 		from, to := at(x, dt, 0, n), at(y, dt, 0, n)
 		for i := range n {
 			to.set(i, f(from.get(i)))
@@ -88,10 +89,7 @@ func activate(dt device.DType) func(y, x unsafe.Pointer, n int, act device.Act) 
 
 func activateGrad(dt device.DType) func(dx, dy, x unsafe.Pointer, n int, act device.Act) {
 	return func(dx, dy, x unsafe.Pointer, n int, act device.Act) {
-		slope := geluSlope
-		if act == device.GELUTanh {
-			slope = geluTanhSlope
-		}
+		slope := [...]func(float32) float32{device.GELU: geluSlope, device.GELUTanh: geluTanhSlope, device.ReLU2: relu2Slope}[act]
 		from, g, to := at(x, dt, 0, n), at(dy, dt, 0, n), at(dx, dt, 0, n)
 		for i := range n {
 			to.set(i, g.get(i)*slope(from.get(i)))

@@ -270,6 +270,8 @@ func (d *Device) Need(op device.Op, sh device.Shape) int64 {
 		return 2 * int64(normChunks(sh.Rows, sh.Seq)) * int64(sh.In) * 4
 	case device.OpEmbedGrad:
 		return int64(d.pool.Workers()) * int64(sh.In) * 4
+	case device.OpMix, device.OpMixGrad:
+		return d.mixerNeed(op, sh)
 	case device.OpHeadLoss:
 		return d.headNeed(sh)
 	}

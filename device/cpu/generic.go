@@ -33,6 +33,8 @@ func genericTable() kernel.Table {
 		AttentionGrad:  [2]func(*kernel.AttentionGrad, kernel.Pair, unsafe.Pointer){f: attentionGrad(f), b: attentionGrad(b)},
 		AttentionRow:   [2]func(*kernel.Attention, kernel.Tile, unsafe.Pointer){f: attention(f), b: attention(b)},
 
+		SmallProduct: smallProduct, SmallMulAdd: smallMulAdd, SmallDots: smallDots, SmallGate: smallGate, SmallTranspose: smallTranspose,
+
 		CodeRows:     [2]func(*kernel.CodeRows, int, int){f: codeRows(f), b: codeRows(b)},
 		CodedProduct: codedProduct,
 		StoreSums:    storeSums,

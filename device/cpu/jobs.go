@@ -37,6 +37,8 @@ type jobs struct {
 	grad      attendGrad
 	delta     ranges[kernel.AttentionGrad]
 	paged     attendPaged
+	mixer     mixer
+	gate      outputGate
 
 	route     route
 	routeGrad routeGrad

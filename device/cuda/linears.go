@@ -148,6 +148,8 @@ func (d *Device) Need(op device.Op, sh device.Shape) int64 {
 		return int64(sh.Rows) * int64(sh.Heads) * 4
 	case device.OpAttentionPaged:
 		return int64(sh.Pages)*pageBytes + int64(sh.Rows)*pieceBytes
+	case device.OpMix, device.OpMixGrad:
+		return mixerNeed(sh.Mixer, sh.Rows, op == device.OpMixGrad)
 	case device.OpHeadLoss:
 		return headLayoutOf(sh).end + library
 	}

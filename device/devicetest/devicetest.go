@@ -76,7 +76,7 @@ func runTrial(t *testing.T, d device.Device, c trial, tol Tolerance) {
 			bits := r.raw(res.t)
 			if len(first) <= i {
 				first = append(first, bits)
-				compare(t, res, decode(res.t.DT, bits), tol)
+				compare(t, res, decode(res.t.DT, bits), Tolerance{tol.F32 * (1 + r.slack), tol.BF16})
 			} else if !bytes.Equal(bits, first[i]) {
 				t.Errorf("%s depends on the layout of memory or on garbage in it", res.name)
 			}
@@ -225,6 +225,7 @@ func trials() []trial {
 	all = append(all, plainLayerTrials()...)
 	all = append(all, elementTrials()...)
 	all = append(all, attentionTrials()...)
+	all = append(all, mixerTrials()...)
 	all = append(all, columnTrials()...)
 	all = append(all, expertTrials()...)
 	all = append(all, tokenTrials()...)

@@ -19,6 +19,7 @@ func runInvariance(t *testing.T, d device.Device) {
 			t.Run("Batches", func(t *testing.T) { runBatches(t, d, dt) })
 			t.Run("Documents", func(t *testing.T) { runDocuments(t, d, dt) })
 			t.Run("Paged", func(t *testing.T) { runPaged(t, d, dt) })
+			t.Run("Mixers", func(t *testing.T) { runMixers(t, d, dt) })
 			t.Run("Targets", func(t *testing.T) { runTargets(t, d, dt) })
 		})
 	}

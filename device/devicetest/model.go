@@ -189,6 +189,8 @@ func activation(act device.Act) func(x float64) float64 {
 	switch act {
 	case device.SiLU:
 		return func(x float64) float64 { return x / (1 + math.Exp(-x)) }
+	case device.ReLU2:
+		return func(x float64) float64 { return x * max(x, 0) }
 	case device.GELU:
 		return func(x float64) float64 { return x / 2 * (1 + math.Erf(x/math.Sqrt2)) }
 	}
@@ -203,6 +205,8 @@ func activationSlope(act device.Act) func(x float64) float64 {
 			sig := 1 / (1 + math.Exp(-x))
 			return sig + x*sig*(1-sig)
 		}
+	case device.ReLU2:
+		return func(x float64) float64 { return 2 * max(x, 0) }
 	case device.GELU:
 		return func(x float64) float64 {
 			return (1+math.Erf(x/math.Sqrt2))/2 + x*math.Exp(-x*x/2)/math.Sqrt(2*math.Pi)

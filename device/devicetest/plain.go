@@ -2,7 +2,7 @@ package devicetest
 
 import "github.com/skein-ml/skein/device"
 
-// activations are the functions that Activate has.
+// activations are the functions that both Activate and GLU have.
 var activations = []device.Act{device.GELU, device.GELUTanh}
 
 // plainLayerTrials are trials of the operations that layers like GPT-2's need.
@@ -18,7 +18,7 @@ func plainLayerTrials() []trial {
 				all = append(all, trial{name, func(r *rig) (func(), []result) { return layerNormGradCall(r, newSource(name), dt, sh, add) }})
 			}
 		}
-		for _, act := range activations {
+		for _, act := range append(activations[:2:2], device.ReLU2) {
 			for _, sh := range [][2]int{{1, 1}, {3, 36}, {17, 97}, {2, 40000}} {
 				name := title("Activate", dt, "%d on %dx%d", act, sh[0], sh[1])
 				all = append(all, trial{name, func(r *rig) (func(), []result) { return activateCall(r, newSource(name), dt, sh, act) }})

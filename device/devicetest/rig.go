@@ -131,6 +131,7 @@ type rig struct {
 	d device.Device
 	s device.Stream
 	layout
+	slack   float64 // a trial of many operations in a row adds so many times the tolerance of F32
 	bufs    []device.Buf
 	weights []device.Weight
 	guards  []guard

@@ -6,7 +6,7 @@ import numpy as np
 from rig import BOTH, NO_MATRIX, NULL, check, f32, i32, pieces, u32
 
 ROWS, COLS = 5, 301  # more than one turn for a thread, and a last vector that is short
-SILU, GELU, GELU_TANH = range(3)
+SILU, GELU, GELU_TANH, RELU2 = range(4)
 
 
 def threads_for(cols):
@@ -53,6 +53,8 @@ def cap(g):
 
 def activation(x, act):
     """It and its slope."""
+    if act == RELU2:
+        return np.maximum(x, 0) ** 2, 2 * np.maximum(x, 0)
     if act == GELU:
         cdf = np.vectorize(math.erfc)(-x / math.sqrt(2)) / 2
         return x * cdf, cdf + x * np.exp(-x * x / 2) / math.sqrt(2 * math.pi)
@@ -62,7 +64,7 @@ def activation(x, act):
     return x * s, s + x * s * (1 - s) * du
 
 
-@check(*[(kind, act) for kind in BOTH for act in (GELU, GELU_TANH)])
+@check(*[(kind, act) for kind in BOTH for act in (GELU, GELU_TANH, RELU2)])
 def activate(g, kind, act, rows=ROWS, cols=COLS):
     x, dy, y, dx = g.normal(kind, rows, cols, scale=2), g.normal(kind, rows, cols), g.out(kind, rows, cols), g.out(kind, rows, cols)
     want, slope = activation(x.v, act)

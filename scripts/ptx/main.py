@@ -13,6 +13,7 @@ from pathlib import Path
 
 import check_attention
 import check_elements
+import check_mixer  # noqa: F401, it registers its checks
 import check_norms
 import check_products
 import check_tokens

@@ -176,6 +176,13 @@ type Table struct {
 	// pages. t has up to RowHeadsMax heads.
 	AttentionRow [2]func(a *Attention, t Tile, scratch unsafe.Pointer)
 
+	// Mixers are computed from operations on small matrices, see [Small].
+	SmallProduct   func(c, a, b Small, transposed, add bool)
+	SmallMulAdd    func(y, a, b, c Small)
+	SmallDots      func(d, a, b Small)
+	SmallGate      func(y, slope, x Small, silu bool)
+	SmallTranspose func(y, x Small)
+
 	// Products with coded weights. CodeRows' index is the type of X.
 	CodeRows     [2]func(a *CodeRows, lo, hi int)
 	CodedProduct func(a *CodedProduct)

@@ -33,6 +33,7 @@ func Table(path string) kernel.Table {
 		t.AdamWCoded = adamWCoded
 	}
 	codedTable(&t, isa)
+	smallTable(&t, isa)
 	for dt := range t.Add {
 		v := variant{int64(dt), isa} // F32 is 0, BF16 is 1
 		t.RMSNorm[dt] = func(a *kernel.RMSNorm, lo, hi int) { rmsNorm(a, lo, hi, v) }
@@ -128,7 +129,7 @@ func layerNormGrad(a *kernel.LayerNormGrad, lo, hi int, partial unsafe.Pointer, 
 
 // plain panics if the kernels do not have the activation.
 func plain(act device.Act) {
-	if act != device.GELU && act != device.GELUTanh {
+	if act < device.GELU || act > device.ReLU2 {
 		panic("native: unknown activation function")
 	}
 }

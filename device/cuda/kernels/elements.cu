@@ -46,8 +46,10 @@ template <class T> DEVICE void gates(Gate (&g)[VecLen], const Vec<T> &x, int act
     EIGHT(i) g[i] = silu(x[i]);
   } else if (act == 1) {
     EIGHT(i) g[i] = gelu(x[i]);
-  } else {
+  } else if (act == 2) {
     EIGHT(i) g[i] = gelu_tanh(x[i]);
+  } else {
+    EIGHT(i) g[i] = x[i] < 0 ? Gate{0, 0} : Gate{x[i] * x[i], 2 * x[i]};
   }
 }
 

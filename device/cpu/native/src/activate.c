@@ -1,6 +1,11 @@
-// Activations of MLPs without a gate: GELU by the normal distribution, and by tanh.
+// Activations of MLPs without a gate: GELU by the normal distribution, and by tanh, and the square of ReLU.
 #include "gelu.h"
 #include "words.h"
+
+enum { RELU2 = 3 };
+
+// positive is max(x, 0); a NaN stays.
+INLINE AVX512 vec positive(vec x) { return _mm512_max_ps(zero(), x); }
 
 // Activate is y = act(x).
 struct activate {
@@ -29,7 +34,12 @@ INLINE AVX512 void activate_all(const struct activate *p, int tanh, int bf16) {
 }
 
 KERNEL(BOTH, activate) {
-  if (p->act == TANH) {
+  if (p->act == RELU2) {
+    for (i64 j = 0; j < p->n; j += 16) {
+      const vec x = positive(load(p->x, j, first(p->n - j), p->bf16));
+      store(p->y, j, first(p->n - j), _mm512_mul_ps(x, x), p->bf16);
+    }
+  } else if (p->act == TANH) {
     if (p->bf16)
       activate_all(p, 1, 1);
     else
@@ -67,7 +77,13 @@ INLINE AVX512 void activate_grad_all(const struct activate_grad *p, int tanh, in
 }
 
 KERNEL(BOTH, activate_grad) {
-  if (p->act == TANH) {
+  if (p->act == RELU2) {
+    for (i64 j = 0; j < p->n; j += 16) {
+      const __mmask16 m = first(p->n - j);
+      const vec x = positive(load(p->x, j, m, p->bf16));
+      store(p->dx, j, m, _mm512_mul_ps(load(p->dy, j, m, p->bf16), _mm512_add_ps(x, x)), p->bf16);
+    }
+  } else if (p->act == TANH) {
     if (p->bf16)
       activate_grad_all(p, 1, 1);
     else
