@@ -22,6 +22,7 @@ type layerActs struct {
 	qk             device.Tensor // [N, Q+K] after norm and rotation; none if queries and keys have no norm
 	statsQ, statsK device.Tensor // of the norms on queries and keys, [heads·N, 1] each
 	o              device.Tensor // [N, Q] attention's output
+	raw            device.Tensor // like o: before a gate, and before the norm of linear attention; else none
 	lse            device.Tensor // [H, N]
 	mid            device.Tensor // [N, C] the residual stream after attention; in scratch if the MLP does not read it
 	attn, mlp      branch        // the results of attention and MLP, before the norms that follow them
@@ -56,8 +57,10 @@ type scratch struct {
 // keptSpecs lists the activations of a layer that only full checkpointing computes again.
 func (m *Model) keptSpecs(l config.Layer, x *layerActs) []tensorSpec {
 	c, n, dt := m.cfg, m.rows(), m.opt.DType
-	list := []tensorSpec{{&x.qkv, dt, n, l.MixerInCols()}, {&x.o, dt, n, l.MixerOutCols()},
-		{&x.stats1, device.F32, n, m.statsCols()}, {&x.stats2, device.F32, n, m.statsCols()}}
+	list := []tensorSpec{{&x.stats1, device.F32, n, m.statsCols()}, {&x.stats2, device.F32, n, m.statsCols()}}
+	if l.Mixer != config.NoMixer {
+		list = append(list, tensorSpec{&x.qkv, dt, n, l.MixerInCols()}, tensorSpec{&x.o, dt, n, l.MixerOutCols()})
+	}
 	if !c.Parallel {
 		list = append(list, tensorSpec{&x.mid, dt, n, c.Hidden})
 	}
@@ -69,7 +72,7 @@ func (m *Model) keptSpecs(l config.Layer, x *layerActs) []tensorSpec {
 			list = append(list, tensorSpec{&after.kept.out, dt, n, c.Hidden}, tensorSpec{&after.kept.stats, device.F32, n, m.statsCols()})
 		}
 	}
-	return append(list, m.attentionSpecs(l, x)...)
+	return append(list, m.mixerSpecs(l, x)...)
 }
 
 // innerSpecs lists the activations of a layer that selective checkpointing computes again too.
@@ -92,7 +95,7 @@ func (m *Model) scratchSpecs(l config.Layer, x *scratch) (list []tensorSpec) {
 	if l.Experts {
 		list = append(list, m.expertScratchSpecs(&x.experts)...)
 	}
-	if !m.opt.ForwardOnly {
+	if !m.opt.ForwardOnly && l.Mixer != config.NoMixer {
 		list = append(list, tensorSpec{&x.q, dt, n, l.MixerOutCols()}, tensorSpec{&x.dqkv, dt, n, l.MixerInCols()})
 	}
 	return append(list, m.attentionScratchSpecs(l, x)...)
@@ -198,7 +201,7 @@ func (m *Model) workspaceNeed() int64 {
 		ask(device.OpEmbedGrad, max(c.Hidden, m.widest(config.Layer.KeyCols)), c.Vocab)
 	}
 	for _, l := range c.LayerShapes() {
-		need = max(need, m.attentionNeed(l, base))
+		need = max(need, m.mixerNeed(l, base))
 	}
 	return need
 }

@@ -70,6 +70,9 @@ func (l *lowRank) none() bool { return l == nil || l.a == nil }
 // productOf returns the product of a layer to which a module belongs, and the module's first column there.
 func (m *Model) productOf(layer int, r config.Role) (product, column int) {
 	l := m.layers[layer]
+	if !l.Plain() && r >= config.Query && r <= config.Gate {
+		return productQKV, l.InColumn(r)
+	}
 	q, kv := l.QueryInCols(), l.KeyCols()
 	switch r {
 	case config.Query:

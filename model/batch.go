@@ -52,6 +52,7 @@ type batchView struct {
 	n                 int
 	ids, targets, pos device.Tensor
 	docs              device.Docs
+	states            []device.Buf  // in a decoder of a recurrent model: the state of each document; else nil
 	virtual           []virtualRows // where a prefix has its keys and values
 }
 

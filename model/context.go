@@ -9,6 +9,9 @@ import (
 // [config.PrefixName]. A prefix that begins so does what the tokens would do, in sequences of up to seqLen tokens. Only one
 // layer's weights are in memory at a time.
 func Context(dev device.Device, src config.Weights, dt device.DType, seqLen int, tokens []int32) ([][]float32, error) {
+	if err := src.Config().CheckPrefix(); err != nil {
+		return nil, err
+	}
 	w := fewTokens{src, tokens}
 	m, err := New(dev, w.Config(), Options{DType: dt, SeqLen: seqLen, Sequences: 1, ForwardOnly: true, LayerSlots: 1})
 	if err != nil {

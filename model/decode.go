@@ -153,8 +153,8 @@ func (d *Decoder) Next(s device.Stream, list []*KVCache, ids []int32, hooks Hook
 func (d *Decoder) Aligned(n int) int { return n - n%device.PageRows }
 
 // Exact tells whether a decoded token has the bits of a prefilled one, in its logits and in the cache. Earlier revisions of
-// kernels decode in another order.
-func (d *Decoder) Exact() bool { return !d.m.dev.Info().InexactDecode }
+// kernels decode in another order, and so does linear attention, which prefills in chunks.
+func (d *Decoder) Exact() bool { return !d.m.dev.Info().InexactDecode && d.m.cfg.Linear.KeyHeads == 0 }
 
 // through runs the loaded rows through the model, and returns the normed result of each. The loaded documents continue the
 // caches of list, which get their keys and values.
@@ -171,6 +171,10 @@ func (d *Decoder) through(s device.Stream, list []*KVCache, decode bool, hooks H
 			positions[r] = int32(c.n + r)
 		}
 		paged.Sequences = append(paged.Sequences, c.paged(len(positions)))
+	}
+	var err error
+	if b.states, err = statesOf(s, list); err != nil {
+		return device.Tensor{}, err
 	}
 	m.dev.Upload(s, b.pos.Buf, device.HostBytes(m.now.inputs.hostPos[:b.n]))
 	if err := m.embed(s, b, hooks); err != nil {

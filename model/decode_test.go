@@ -37,7 +37,7 @@ func TestDecodingTokenByTokenGivesTheLogitsOfOneForward(t *testing.T) {
 						t.Fatal(err)
 					}
 					row := want[(at-1)*g.Config.Vocab : at*g.Config.Vocab]
-					if !slices.Equal(got, row) {
+					if d.Exact() && !slices.Equal(got, row) || distance(got, row) > logitTol {
 						t.Fatalf("after %d tokens the logits differ by %.2g of the largest", at, distance(got, row))
 					}
 					if at == len(ids) {

@@ -31,6 +31,7 @@ type layerGrads struct {
 	layerNorms
 	products [productCount][]gradPart // empty for those that are not trained
 	experts  expertGrads
+	mixer    device.MixerWeights
 	prefix   device.Tensor // [virtual tokens, 2K] or none
 
 	lora [productCount]lowRankGrads
@@ -72,6 +73,7 @@ func (m *Model) layerGrads(g *Grads, bucket int) (v layerGrads) {
 		v.products[i] = m.gradParts(g.Flat, bucket, p)
 	}
 	v.experts = m.expertMatrices(m.gradLayout(), g.Flat, bucket)
+	v.mixer = m.gradLayout().mixerVectors(g.Flat, bucket)
 	v.prefix = m.gradLayout().view(g.Flat, part{bucket, config.Prefix, false}, m.cfg.VirtualTokens)
 	return v
 }

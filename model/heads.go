@@ -24,7 +24,7 @@ func (m *Model) attentionScratchSpecs(l config.Layer, x *scratch) []tensorSpec {
 	if l.Latent.Enabled() {
 		return m.latentScratchSpecs(l, &x.latent)
 	}
-	if m.opt.ForwardOnly || m.cfg.QKNorm == config.NoNorm {
+	if m.opt.ForwardOnly || m.cfg.QKNorm == config.NoNorm || l.Mixer != config.Attention {
 		return nil
 	}
 	return []tensorSpec{{&x.dqk, m.opt.DType, m.rows(), l.QueryCols() + l.KeyCols()}}

@@ -14,7 +14,7 @@ type residual struct{ in, out device.Tensor }
 //	mid = in + norm(O·attention(heads(QKV·norm(in))))
 //	out = mid + norm(Down·activate(Inner·norm(mid)))
 //
-// Where attention and MLP are parallel, the MLP reads norm(in).
+// Where attention and MLP are parallel, the MLP reads norm(in). A layer may have another mixer than attention, or lack either half.
 func (m *Model) layerForward(s device.Stream, b batchView, i int, a layerActs, r residual) {
 	m.layerForwardWith(s, b, i, a, r, func(o, q, k, v device.Tensor) {
 		m.dev.Attention(s, o, a.lse, q, k, v, b.docs, m.attnShape(i), m.ws)
@@ -27,16 +27,13 @@ func (m *Model) layerForward(s device.Stream, b batchView, i int, a layerActs, r
 // layerForwardWith is layerForward with a function of the caller's that computes attention.
 func (m *Model) layerForwardWith(s device.Stream, b batchView, i int, a layerActs, r residual, attend func(o, q, k, v device.Tensor)) {
 	w, x := &m.weights.layers[i], m.scratchOf(i, b.n)
-	read := m.norm(s, x.c1, a.stats1, r.in, w.attn)
-	m.linear(s, a.qkv, read, w.qkv, w.qkvBias, &w.lora[productQKV])
-	if m.layers[i].Latent.Enabled() {
-		m.latentForward(s, b, i, a, x, attend)
-	} else {
-		q, k, v := m.heads(s, b, i, a)
-		attend(a.o, q, k, v)
+	m.mixerForward(s, b, i, a, x, r.in, attend)
+	if !m.layers[i].HasMLP() {
+		if !r.out.IsZero() {
+			m.dev.Cast(s, r.out, a.mid)
+		}
+		return
 	}
-	m.join(s, x, a.mid, r.in, a.o, w.out, w.outBias, &w.lora[productOut], w.attnAfter, a.attn)
-
 	m.mlpInner(s, b, i, a, r.in)
 	if w.experts != nil {
 		if !r.out.IsZero() {
@@ -50,6 +47,29 @@ func (m *Model) layerForwardWith(s device.Stream, b batchView, i int, a layerAct
 	m.activate(s, x.f, a.inner)
 	m.scaleInput(s, x.f, &w.lora[productDown])
 	m.join(s, x, r.out, a.mid, x.f, w.down, w.downBias, &w.lora[productDown], w.mlpAfter, a.mlp)
+}
+
+// mixerForward computes the middle of a layer from its input.
+func (m *Model) mixerForward(s device.Stream, b batchView, i int, a layerActs, x scratch, in device.Tensor, attend func(o, q, k, v device.Tensor)) {
+	w, l := &m.weights.layers[i], &m.layers[i]
+	if l.Mixer == config.NoMixer {
+		m.dev.Cast(s, a.mid, in)
+		return
+	}
+	read := m.norm(s, x.c1, a.stats1, in, w.attn)
+	m.linear(s, a.qkv, read, w.qkv, w.qkvBias, &w.lora[productQKV])
+	switch {
+	case l.Mixer.Recurrent():
+		m.mix(s, b, i, a)
+	case l.Gate != config.NoGate:
+		m.gatedAttention(s, b, i, a, attend)
+	case l.Latent.Enabled():
+		m.latentForward(s, b, i, a, x, attend)
+	default:
+		q, k, v := m.heads(s, b, i, a)
+		attend(a.o, q, k, v)
+	}
+	m.join(s, x, a.mid, in, a.o, w.out, w.outBias, &w.lora[productOut], w.attnAfter, a.attn)
 }
 
 // mlpInner computes the first product of the MLP or of the experts.
@@ -84,14 +104,17 @@ func (m *Model) layerBackward(s device.Stream, b batchView, i int, a layerActs, 
 
 	if w.experts != nil {
 		m.expertsBackward(s, x, w, a, g)
-	} else {
+	} else if m.layers[i].HasMLP() {
 		m.mlpBackward(s, x, w, a, in, g)
+	}
+	if m.layers[i].Mixer == config.NoMixer {
+		return
 	}
 
 	dy := m.joinBackward(s, x, w.attnAfter, g.attnAfter, a.attn)
 	m.weightGrad(s, g.products[productOut], dy, a.o)
 	m.productBackward(s, x.q, adapted{dy, a.o, w.out, &w.lora[productOut], &g.lora[productOut]})
-	m.attentionBackward(s, b, i, a, x, g)
+	m.mixerBackward(s, b, i, a, x, g)
 	read := m.norm(s, x.c1, a.stats1, in, w.attn)
 	m.weightGrad(s, g.products[productQKV], x.dqkv, read)
 	low := &w.lora[productQKV]
@@ -264,16 +287,16 @@ func (m *Model) activateGrad(s device.Stream, dInner, dy, inner device.Tensor) {
 }
 
 func (m *Model) act() device.Act {
-	return map[config.Activation]device.Act{config.SiLU: device.SiLU, config.GELU: device.GELU, config.GELUTanh: device.GELUTanh}[m.cfg.Act]
+	return map[config.Activation]device.Act{config.SiLU: device.SiLU, config.GELU: device.GELU, config.GELUTanh: device.GELUTanh, config.ReLU2: device.ReLU2}[m.cfg.Act]
 }
 
 // rows views the first n rows of kept activations.
 func (a layerActs) rows(n int) layerActs {
-	for _, t := range []*device.Tensor{&a.qkv, &a.o, &a.mid, &a.stats1, &a.stats2} {
+	for _, t := range []*device.Tensor{&a.mid, &a.stats1, &a.stats2} {
 		*t = t.RowRange(0, n)
 	}
 	a.experts = a.experts.rows(n)
-	for _, t := range []*device.Tensor{&a.inner, &a.attn.out, &a.attn.stats, &a.mlp.out, &a.mlp.stats} {
+	for _, t := range []*device.Tensor{&a.qkv, &a.o, &a.raw, &a.inner, &a.attn.out, &a.attn.stats, &a.mlp.out, &a.mlp.stats} {
 		if !t.IsZero() {
 			*t = t.RowRange(0, n)
 		}

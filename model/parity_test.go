@@ -243,12 +243,12 @@ func TestBF16StaysCloseToPyTorch(t *testing.T) {
 // large terms and keeps fewer good digits. PyTorch's own bf16 reaches 0.9972 there
 // against its fp32, on these very models, and 0.9995 elsewhere.
 // A norm on keys has as few weights as a head, and where attention multiplies pairs of bf16 their
-// gradients come to 0.9986.
+// gradients come to 0.9986. The vectors of linear attention have one weight for each head, and come to 0.9990.
 func bf16CosMin(tensor string) float64 {
 	switch {
 	case strings.HasSuffix(tensor, "k_proj.bias"):
 		return 0.995
-	case strings.HasSuffix(tensor, "k_norm.weight"):
+	case strings.HasSuffix(tensor, "k_norm.weight"), strings.HasSuffix(tensor, "dt_bias"), strings.HasSuffix(tensor, "A_log"):
 		return 0.998
 	}
 	return bf16Cos
@@ -278,6 +278,12 @@ var mutants = []struct {
 	{"gpt2-erf-untied", "tanh for erf", map[string]any{"activation_function": "gelu_new"}},
 	{"qwen2-yarn", "theta × 10", map[string]any{"rope_theta": 1e5}},
 	{"ministral3", "queries do not grow", map[string]any{"rope_parameters": map[string]any{"rope_type": "yarn", "rope_theta": 1e4, "factor": 8.0, "original_max_position_embeddings": 8, "mscale": 1.0, "mscale_all_dim": 1.0}}},
+	{"qwen3_5", "epsilon × 10", map[string]any{"rms_norm_eps": 1e-2}},
+	{"granite4-h", "no least step", map[string]any{"time_step_limit": []float64{0, 1}}},
+	{"granite4-h", "no greatest step", map[string]any{"time_step_limit": []float64{0.4, 100}}},
+	{"granite4-h", "no bias on the convolution", map[string]any{"mamba_conv_bias": false}},
+	{"nemotron-h", "no least step", map[string]any{"time_step_min": 0.001}},
+	{"lfm2", "no biases", map[string]any{"conv_bias": false}},
 	{"granite4", "no rotation", map[string]any{"position_embedding_type": "nope"}},
 	{"hunyuan", "no alpha", map[string]any{"rope_scaling": nil}},
 	{"qwen3", "epsilon × 10", map[string]any{"rms_norm_eps": 1e-2}},
@@ -450,7 +456,7 @@ func genericDevice(t testing.TB) device.Device {
 
 func TestCheckpointingModesGiveTheSameBits(t *testing.T) {
 	eachPath(t, func(t *testing.T, dev device.Device) {
-		for _, golden := range []string{"llama-tied-gqa", "gpt2-tanh", "qwen3-moe", "qwen2-moe", "deepseek-v3"} {
+		for _, golden := range []string{"llama-tied-gqa", "gpt2-tanh", "qwen3_5", "nemotron-h-moe", "qwen3-moe", "qwen2-moe", "deepseek-v3"} {
 			for _, dt := range []device.DType{device.F32, device.BF16} {
 				g := modeltest.Load(t, golden)
 				w := modeltest.Weights{Model: g.Config}

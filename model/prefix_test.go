@@ -1,6 +1,7 @@
 package model_test
 
 import (
+	"errors"
 	"math"
 	"slices"
 	"testing"
@@ -42,6 +43,12 @@ func TestAPrefixDoesWhatItsTokensWouldDo(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				g := modeltest.Load(t, name)
 				c, base := g.Config, modeltest.Weights{Model: g.Config}
+				if c.Mixers != nil {
+					if _, err := model.Context(dev, base, device.F32, g.SeqLen, tokens); !errors.Is(err, config.ErrUnsupported) {
+						t.Errorf("a prefix for layers without attention: %v", err)
+					}
+					return
+				}
 				g.IDs, g.Targets = slices.Clone(g.IDs), slices.Clone(g.Targets)
 				virtual := slices.Clone(g.IDs)
 				var own []int // rows of the documents' own tokens

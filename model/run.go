@@ -191,7 +191,9 @@ func (m *Model) backward(s device.Stream, i int, g *layerGrads) {
 	switch m.opt.Checkpointing {
 	case CheckpointNone:
 	case CheckpointSelective:
-		m.mlpInner(s, v, i, a, in)
+		if m.layers[i].HasMLP() {
+			m.mlpInner(s, v, i, a, in)
+		}
 	case CheckpointFull:
 		m.layerForward(s, v, i, a, residual{in: in})
 	}

@@ -22,6 +22,7 @@ var rewrite = flag.Bool("rewrite", false, "write the table of docs/MODELS.md")
 // published are well-known models of each model_type, the most used first.
 var published = [][2]string{
 	{"qwen3", "Qwen3 0.6B to 32B"},
+	{"qwen3_5", "Qwen3.5, 3.6 and 3.8, 0.8B to 27B"},
 	{"llama", "Llama 2, 3, 3.1, 3.2 (text), 3.3; SmolLM2; TinyLlama; DeepSeek-R1-Distill-Llama"},
 	{"gemma3", "Gemma 3 4B to 27B"},
 	{"gemma3_text", "Gemma 3 270M and 1B"},
@@ -29,6 +30,8 @@ var published = [][2]string{
 	{"mistral3", "Mistral Small 3.1 and 3.2, Magistral"},
 	{"ministral3", "Ministral 3, also as the text part of a `mistral3` folder"},
 	{"mistral", "Mistral 7B, Nemo, Small (text); Ministral 8B"},
+	{"qwen3_5_moe", "Qwen3.5 and 3.6 35B-A3B, and the larger mixtures"},
+	{"lfm2", "LFM2 and LFM2.5, 350M to 2.6B"},
 	{"qwen3_vl", "Qwen3-VL 2B to 32B"},
 	{"qwen2_5_vl", "Qwen2.5-VL"},
 	{"phi3", "Phi-3 and Phi-3.5 (mini, medium), Phi-4 and Phi-4-mini"},
@@ -37,7 +40,8 @@ var published = [][2]string{
 	{"glm4_moe_lite", "GLM-4.7-Flash"},
 	{"deepseek_v3", "DeepSeek V3, V3.1 and R1; Moonlight"},
 	{"deepseek_v2", "DeepSeek V2, V2-Lite and Coder-V2"},
-	{"granitemoehybrid", "Granite 4 350M, 1B and Micro; not the -H models"},
+	{"granitemoehybrid", "Granite 4: 350M, 1B, Micro, and H-350M to H-Small"},
+	{"nemotron_h", "Nemotron 3 Nano, Nemotron Nano 2, Nemotron-H"},
 	{"granite", "Granite 3"},
 	{"smollm3", "SmolLM3"},
 	{"olmo3", "OLMo 3"},
@@ -58,6 +62,8 @@ var published = [][2]string{
 	{"hunyuan_v1_moe", "Hunyuan-A13B"},
 	{"granitemoe", "Granite 3 1B-A400M and 3B-A800M"},
 	{"olmoe", "OLMoE"},
+	{"qwen3_5_text", "Qwen3.5 saved without its vision encoder"},
+	{"qwen3_5_moe_text", "the same of its mixtures"},
 	{"gpt_neox", "Pythia, GPT-NeoX-20B, Dolly 2"},
 }
 

@@ -36,7 +36,7 @@ func block(t config.Tensor) part {
 	switch t.Role {
 	case config.Prompt:
 		t.Role = config.Embedding
-	case config.Key, config.Value:
+	case config.Key, config.Value, config.Gate:
 		t.Role = config.Query
 	case config.Up:
 		t.Role = config.Inner
@@ -229,7 +229,7 @@ func (m *Model) gradParts(flat []device.Tensor, bucket int, p product) (parts []
 	roles := 1
 	switch p.role {
 	case config.Query:
-		roles = 3
+		roles = 4
 	case config.Inner:
 		roles = 2
 	}

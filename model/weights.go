@@ -103,11 +103,12 @@ type Weights struct {
 type layerWeights struct {
 	layerNorms
 	qkv, out, inner, down                 device.Weight
-	queryUp, keyValueUp                   device.Weight  // of latent attention; nil: none
-	qkvBias, outBias, innerBias, downBias device.Tensor  // [1, out] or none
-	upBias                                device.Tensor  // none, as no latent attention has one
-	experts                               *expertWeights // instead of inner and down; nil: none
-	prefix                                device.Tensor  // [virtual tokens, 2K] trained keys and values, or none
+	queryUp, keyValueUp                   device.Weight       // of latent attention; nil: none
+	qkvBias, outBias, innerBias, downBias device.Tensor       // [1, out] or none
+	upBias                                device.Tensor       // none, as no latent attention has one
+	experts                               *expertWeights      // instead of inner and down; nil: none
+	mixer                                 device.MixerWeights // of a recurrent mixer
+	prefix                                device.Tensor       // [virtual tokens, 2K] trained keys and values, or none
 
 	lora [productCount]lowRank // adapters beside the matrices
 }
@@ -257,6 +258,7 @@ func (m *Model) newLayerWeights(bucket int, w *layerWeights) (err error) {
 			return err
 		}
 	}
+	w.mixer = m.layout.mixerVectors(flat, bucket)
 	w.prefix = m.layout.view(flat, part{bucket, config.Prefix, false}, m.cfg.VirtualTokens)
 	w.experts, err = m.newExperts(bucket)
 	return err

@@ -248,7 +248,7 @@ func (e *Engine) publish() {
 }
 
 func (e *Engine) publishLocked() {
-	size, idle := e.pool.PageBytes(), e.prefixes.idle.Len()
+	size, idle := e.pool.PageBytes(), e.prefixes.spare()
 	e.stats = Stats{Preemptions: e.preemptions, KVBytes: int64(e.pool.Pages()-idle) * size, PrefixBytes: int64(idle) * size, KVBytesMax: int64(e.pagesMax) * size}
 	for _, s := range e.running {
 		if s.starved {

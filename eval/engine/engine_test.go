@@ -64,7 +64,7 @@ func recorded(ctx context.Context, ids []int32, tokensMax int, list *[]Token) Re
 }
 
 func TestSchedulingChangesNoBit(t *testing.T) {
-	for _, name := range []string{"llama-tied-gqa", "gpt2-erf-untied", "mistral-window"} {
+	for _, name := range []string{"llama-tied-gqa", "gpt2-erf-untied", "mistral-window", "qwen3_5", "granite4-h"} {
 		m := load(t, name, device.BF16, 200)
 		run := func(c Config) (tokens [7][]Token, cached int) {
 			var requests []Request
@@ -87,7 +87,7 @@ func TestSchedulingChangesNoBit(t *testing.T) {
 			if fmt.Sprint(got) != fmt.Sprint(want) { // floats are printed exactly
 				t.Errorf("%s, %+v: other tokens or log-probabilities than one at a time", name, c)
 			}
-			if (cached > 0) != (c.PrefixCacheBytes > 0) {
+			if (cached > 0) != (c.PrefixCacheBytes > 0) && !m.Transformer.Config().Recurrent() { // that needs snapshots
 				t.Errorf("%s, %+v: %d tokens came from the prefix cache", name, c, cached)
 			}
 		}

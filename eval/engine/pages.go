@@ -17,15 +17,15 @@ var errNoPages = errors.New("the KV cache is full")
 
 // sizePool sets the most pages that may be allocated.
 func (e *Engine) sizePool() error {
-	c, size, whole := e.config, e.pool.PageBytes(), device.PagesOf(e.m.SeqLen)
-	e.prefixes = prefixCache{on: c.PrefixCacheBytes > 0, idleMax: int(min(c.PrefixCacheBytes/size, 1<<30)), nodes: map[nodeKey]*node{}}
+	c, size, whole := e.config, e.pool.PageBytes(), device.PagesOf(e.m.SeqLen)+e.pool.StatePages()
+	e.prefixes = prefixCache{on: c.PrefixCacheBytes > 0, idleMax: int(min(c.PrefixCacheBytes/size, 1<<30)), nodes: map[nodeKey]*node{}, statePages: e.pool.StatePages()}
 	e.pagesMax = c.Batch*whole + e.prefixes.idleMax
 	if c.KVCacheBytes == 0 {
 		return nil
 	}
 	if need := int64(whole) * size; c.KVCacheBytes < need {
 		return fmt.Errorf("a KV cache of %d bytes holds %d tokens, and one context of %d takes %d bytes: raise --kv-cache or lower --context",
-			c.KVCacheBytes, c.KVCacheBytes/size*device.PageRows, e.m.SeqLen, need)
+			c.KVCacheBytes, max(0, c.KVCacheBytes/size-int64(e.pool.StatePages()))*device.PageRows, e.m.SeqLen, need)
 	}
 	bytes := c.KVCacheBytes
 	if free, ok := e.pool.FreeBytes(); ok { // a tenth is left for adapters and the like
@@ -37,12 +37,10 @@ func (e *Engine) sizePool() error {
 
 // reserve gives a sequence the pages for so many tokens, at the cost of idle ones if need be.
 func (e *Engine) reserve(s *Sequence, tokens int) error {
-	if e.pool.Pages()-e.prefixes.idle.Len()+s.cache.Missing(tokens) > e.pagesMax {
+	if e.pool.Pages()-e.prefixes.spare()+s.cache.Missing(tokens) > e.pagesMax {
 		return fmt.Errorf("%w: it has room for %d tokens", errNoPages, e.pagesMax*device.PageRows)
 	}
-	for e.pool.Pages()+s.cache.Missing(tokens) > e.pagesMax {
-		e.prefixes.evictOne()
-	}
+	e.prefixes.evictWhile(func() bool { return e.pool.Pages()+s.cache.Missing(tokens) > e.pagesMax })
 	for {
 		err := s.cache.Reserve(tokens)
 		if err == nil {

@@ -43,7 +43,7 @@ func (e *Engine) prefill() {
 			continue
 		}
 		if oldest = false; err == nil {
-			err = e.extend(s, rest)
+			err = e.extendWithSnapshots(s, rest)
 		}
 		if err != nil {
 			e.fail(s, err)
@@ -57,7 +57,9 @@ func (e *Engine) knownPrefix(s *Sequence) []*node {
 	if s.cache != nil || s.echoing() || s.prefillEnd == 0 {
 		return nil
 	}
-	return e.prefixes.lookup(s, e.decoder.Aligned(s.prefillEnd-1))
+	path := e.prefixes.lookup(s, e.decoder.Aligned(s.prefillEnd-1))
+	s.fork = len(path) * device.PageRows
+	return e.prefixes.resumable(path)
 }
 
 // start gives a sequence its KV cache, with the pages of a known prefix and room for all its tokens so far.
@@ -71,6 +73,7 @@ func (e *Engine) start(s *Sequence, known []*node) (err error) {
 	for _, n := range known {
 		e.prefixes.use(s, n)
 	}
+	e.prefixes.resume(s)
 	if err := e.reserve(s, min(len(s.text), s.cache.Capacity())); err != nil {
 		e.freeCache(s)
 		return err

@@ -15,6 +15,9 @@ type prefixCache struct {
 	idleMax int // pages
 	nodes   map[nodeKey]*node
 	idle    list.List // of the nodes without users, the least recently used first; a node comes before its parent
+
+	statePages int       // as which a snapshot counts; 0: the model needs none, see snapshots.go
+	snapshots  list.List // of the nodes that have one, the least recently used first
 }
 
 // nodeKey holds the tokens themselves and not a hash, so that no two texts can be mistaken for each other.
@@ -30,6 +33,9 @@ type node struct {
 	page  *model.KVPage
 	users int           // sequences; they use all nodes above it too
 	idle  *list.Element // nil while it has users
+
+	snapshot   *model.KVPage // the recurrent state after the page, or nil
+	snapshotAt *list.Element
 }
 
 // scope is what sequences have in common that may share a prefix.
@@ -93,13 +99,21 @@ func (p *prefixCache) leave(s *Sequence) {
 		}
 	}
 	s.path = nil
-	for p.idle.Len() > p.idleMax {
-		p.evictOne()
+	p.evictWhile(func() bool { return p.spare() > p.idleMax })
+}
+
+// evictWhile evicts as long as there is a need, and something to evict.
+func (p *prefixCache) evictWhile(needed func() bool) {
+	for more := true; more && needed(); {
+		more = p.evictOne()
 	}
 }
 
-// evictOne frees the page that has been idle longest, and tells whether there was one.
+// evictOne frees the page that has been idle longest, or a snapshot, and tells whether there was one.
 func (p *prefixCache) evictOne() bool {
+	if p.evictSnapshot() {
+		return true
+	}
 	first := p.idle.Front()
 	if first != nil {
 		p.remove(first.Value.(*node))
@@ -119,5 +133,6 @@ func (p *prefixCache) evict(match func(scope) bool) {
 func (p *prefixCache) remove(n *node) {
 	p.idle.Remove(n.idle)
 	delete(p.nodes, n.key)
+	p.dropSnapshot(n)
 	n.page.Release()
 }

@@ -58,6 +58,7 @@ type Sequence struct {
 
 	cache *model.KVCache // nil before the prefill, while it is preempted, and after the end
 	path  []*node        // of the prefix cache: its first pages
+	fork  int            // tokens after which it parts from the prompts that were known when it began
 
 	started bool
 	starved bool // it waits for pages

@@ -91,7 +91,7 @@ func (a Config) Modules(c config.Config) ([]Module, error) {
 			}
 			m := Module{Name: strings.TrimSuffix(t.Name, ".weight"), Layer: layer, Role: t.Role, In: t.Cols, Out: t.Rows, ByHead: t.ByHead}
 			names = append(names, m.Name)
-			if !a.targets(m, used) || a.Layers != nil && !slices.Contains(a.Layers, layer) {
+			if !a.targets(m, used) || len(a.Targets) == 0 && !usualTarget(c, m) || a.Layers != nil && !slices.Contains(a.Layers, layer) {
 				continue
 			}
 			if a.IA3 {
@@ -121,6 +121,18 @@ func (a Config) Modules(c config.Config) ([]Module, error) {
 // as in peft.
 func Adaptable(t config.Tensor) bool {
 	return !t.Vector && t.Role >= config.AttentionNorm && t.Role < config.Router && !t.Role.Routes()
+}
+
+// usualTarget tells whether a matrix has an adapter if the settings name no targets. Gates with a row for each head are too narrow
+// for one. The fused kernels of Mamba-2 pass by an adapter on its output, so that peft refuses one.
+func usualTarget(c config.Config, m Module) bool {
+	switch mixer := c.MixerAt(m.Layer); {
+	case m.Role == config.Gate, mixer == config.GatedDeltaNet && m.Role == config.Value:
+		return false
+	case mixer == config.Mamba2:
+		return m.Role != config.Output
+	}
+	return true
 }
 
 // targets tells whether a module has an adapter, and marks the names in the settings that fit it.

@@ -28,6 +28,9 @@ var queryFamilies = []string{"qwen2", "qwen3", "qwen3_moe", "gemma2", "gemma3_te
 // usualFactors tells whether a module has factors if the settings name no targets. Matrices that hold queries, keys and
 // values together have one for each output.
 func usualFactors(c config.Config, m Module) bool {
+	if c.MixerAt(m.Layer).Recurrent() {
+		return m.Role == config.Query || m.Role == config.Down
+	}
 	if c.Latent.Enabled() {
 		return m.Role == config.KeyValueUp || m.Role == config.Down
 	}

@@ -113,7 +113,7 @@ var roles = map[string]test{
 
 // isNorm tells whether a role is that of a norm.
 func isNorm(r config.Role) bool {
-	return slices.Contains([]config.Role{config.FinalNorm, config.AttentionNorm, config.QueryNorm, config.KeyNorm,
+	return slices.Contains([]config.Role{config.FinalNorm, config.AttentionNorm, config.QueryNorm, config.KeyNorm, config.MixerNorm,
 		config.AttentionNormAfter, config.MLPNorm, config.MLPNormAfter}, r)
 }
 

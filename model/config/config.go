@@ -78,6 +78,10 @@ type Config struct {
 	// neither computed nor trained.
 	PredictionLayers int
 
+	// Mixers holds the mixer of each layer. It is nil if all have attention. Linear has the sizes of the recurrent ones.
+	Mixers []Mixer
+	Linear Linear
+
 	// EOS are the tokens that end an answer: the ids of config.json, then those that only generation_config.json
 	// names. They, BOS and Pad lie in [0, Vocab); -1 stands for a BOS or Pad that the model lacks.
 	EOS      []int32
@@ -168,6 +172,9 @@ func (c Config) Validate() error {
 		return err
 	}
 	if err := c.validateExperts(); err != nil {
+		return err
+	}
+	if err := c.validateMixers(); err != nil {
 		return err
 	}
 	return c.validateTokens()

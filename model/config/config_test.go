@@ -162,18 +162,16 @@ func TestWhatWouldChangeArithmeticIsRefusedByName(t *testing.T) {
 
 func TestAnotherFamilyIsRefusedByTheFeatureThatIsMissing(t *testing.T) {
 	for file, want := range map[string]string{
-		`{"model_type":"deepseek_v32","n_routed_experts":256,"kv_lora_rank":512}`:              "latent attention of a kind of its own (kv_lora_rank)",
-		`{"model_type":"phimoe","num_local_experts":8}`:                                        "a mixture of experts of a kind of its own (num_local_experts)",
-		`{"model_type":"mamba2","state_size":128}`:                                             "state-space or recurrent layers",
-		`{"model_type":"llava","vision_config":{},"text_config":{}}`:                           "images or sound beside text, and its text part is not read",
-		`{"model_type":"lfm2","conv_L_cache":3,"layer_types":["conv"]}`:                        "here: short convolutions (conv_L_cache);",
-		`{"model_type":"apertus","hidden_act":"xielu"}`:                                        `the activation "xielu"`,
-		`{"model_type":"mistral3","text_config":{"model_type":"mistral4","kv_lora_rank":256}}`: `"mistral4" has what is not computed here: latent attention of a kind of its own`,
-		`{"model_type":"qwen3_5","vision_config":{},"text_config":{"attn_output_gate":true,"linear_key_head_dim":128,"layer_types":["linear_attention"]}}`: "here: linear attention (linear_key_head_dim), a gate on attention's output (attn_output_gate);",
-		`{"model_type":"granitemoehybrid","mamba_n_heads":48,"num_local_experts":0,"layer_types":["mamba","attention"]}`:                                   "here: state-space or recurrent layers (mamba_n_heads);",
-		`{"model_type":"granitemoehybrid","mamba_n_heads":48,"num_local_experts":8,"layer_types":["attention"]}`:                                           "here: a mixture of experts",
-		`{"model_type":"t5","is_encoder_decoder":true}`:                            "an encoder",
-		`{"model_type":"bert","is_encoder_decoder":false,"num_attention_heads":3}`: `"bert" is not one that can be trained here`,
+		`{"model_type":"deepseek_v32","n_routed_experts":256,"kv_lora_rank":512}`:                  "latent attention of a kind of its own (kv_lora_rank)",
+		`{"model_type":"phimoe","num_local_experts":8}`:                                            "a mixture of experts of a kind of its own (num_local_experts)",
+		`{"model_type":"mamba2","state_size":128}`:                                                 "state-space or recurrent layers",
+		`{"model_type":"llava","vision_config":{},"text_config":{}}`:                               "images or sound beside text, and its text part is not read",
+		`{"model_type":"lfm2_moe","conv_L_cache":3,"layer_types":["conv"]}`:                        "here: short convolutions of a kind of its own (conv_L_cache);",
+		`{"model_type":"apertus","hidden_act":"xielu"}`:                                            `the activation "xielu"`,
+		`{"model_type":"mistral3","text_config":{"model_type":"mistral4","kv_lora_rank":256}}`:     `"mistral4" has what is not computed here: latent attention of a kind of its own`,
+		`{"model_type":"qwen3_next","linear_key_head_dim":128,"layer_types":["linear_attention"]}`: "here: linear attention of a kind of its own (linear_key_head_dim);",
+		`{"model_type":"t5","is_encoder_decoder":true}`:                                            "an encoder",
+		`{"model_type":"bert","is_encoder_decoder":false,"num_attention_heads":3}`:                 `"bert" is not one that can be trained here`,
 	} {
 		_, _, err := Parse([]byte(file))
 		if err == nil || !strings.Contains(err.Error(), want) || !errors.Is(err, ErrUnsupported) {

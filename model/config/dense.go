@@ -15,6 +15,7 @@ const (
 	firstDense                   // the first first_k_dense_replace, or as mlp_layer_types says
 	sparseRange                  // all but every moe_layer_interval-th from moe_layer_start_index to moe_layer_end_index
 	sparseList                   // all but moe_layers, or but every interleave_moe_layer_step-th
+	blockKinds                   // all but the blocks of experts, see readBlocks
 	neverDense
 )
 
@@ -111,7 +112,7 @@ func (c *Config) readDense(o *object) {
 		if with, ok := o.layerList("moe_layers"); ok {
 			c.Dense = denseWhere(c.Layers, func(i int) bool { return !slices.Contains(with, i) })
 		}
-	case neverDense:
+	case blockKinds, neverDense:
 	}
 }
 
@@ -131,7 +132,7 @@ func (c Config) writeDense(w *writer) {
 	case sparseList:
 		w.put("interleave_moe_layer_step", first+1)
 		w.put("moe_layers", c.layersWhere(true))
-	case neverDense:
+	case blockKinds, neverDense:
 	}
 }
 

@@ -34,6 +34,9 @@ type mixture struct {
 	// sharedCount is the key that gives the width of the shared expert as a number of experts; oneShared: it is as wide as one.
 	sharedCount string
 	oneShared   bool
+	sharedIsMLP bool // it is as wide as the family's MLP
+	normed      bool // in those models that have experts, their shares add up to 1
+	optional    bool // some models of the family have no experts
 	groups      groupRule
 	// lists are keys that may have one value for each layer. All of them have to be the same.
 	lists []string
@@ -166,7 +169,10 @@ func (c *Config) readExperts(o *object) {
 	if fam.widthKey() == "" {
 		c.ExpertMLP = c.MLP
 	}
-	if mix.oneShared {
+	c.ExpertsNormed = c.ExpertsNormed || mix.normed
+	if mix.sharedIsMLP {
+		c.SharedMLP = c.MLP
+	} else if mix.oneShared {
 		c.SharedMLP = c.ExpertMLP
 	} else if mix.sharedCount != "" {
 		c.SharedMLP = o.integer(mix.sharedCount, 0) * c.ExpertMLP
@@ -236,7 +242,10 @@ func (c Config) expertFeatures(can *Features) {
 	if fam.widthKey() == "" {
 		can.ExpertMLP = c.MLP
 	}
-	if fam.mixture.oneShared {
+	can.ExpertsNormed = can.ExpertsNormed || fam.mixture.normed
+	if fam.mixture.sharedIsMLP {
+		can.SharedMLP = c.MLP
+	} else if fam.mixture.oneShared {
 		can.SharedMLP = c.ExpertMLP
 	} else if fam.mixture.sharedCount != "" && c.ExpertMLP > 0 {
 		can.SharedMLP = c.SharedMLP / c.ExpertMLP * c.ExpertMLP
@@ -252,7 +261,7 @@ func (c Config) validateExperts() error {
 		return fmt.Errorf("%s is %d, which a %s model cannot have", predictionKey, c.PredictionLayers, c.Family)
 	}
 	if c.Experts == 0 {
-		if fam.hasExperts() || c.Dense != nil {
+		if fam.hasExperts() && !fam.mixture.optional || c.Dense != nil {
 			return fmt.Errorf("%s is 0; a %s model needs some", fam.countKey(), c.Family)
 		}
 		return nil

@@ -27,8 +27,7 @@ type family struct {
 	// manyHeads: there are as many key heads as query heads, and config.json has no key for their number, nor for
 	// the size of heads.
 	manyHeads bool
-	// hybrid: other models of the family have state-space layers, so layer_types must say that all are attention.
-	hybrid bool
+	hybrid    hybrid
 }
 
 // windows says which layers have an attention window.
@@ -240,18 +239,7 @@ var families = map[string]family{
 			"bos_token_id": 0, "eos_token_id": 2, "pad_token_id": 1}`,
 		constant: map[string]string{"attention_dropout": "0.0", "residual_dropout": "0.0"},
 	},
-	"granitemoehybrid": {
-		architecture: "GraniteMoeHybridForCausalLM", features: gated, hybrid: true, rotation: allOrNoLayers,
-		names:      llamaNames.renamed(modules{Inner: "shared_mlp.input_linear", Down: "shared_mlp.output_linear"}, Up),
-		keys:       []key{attentionBias, embeddingMultiplier, residualMultiplier, attentionMultiplier, logitsScaling},
-		keyAliases: map[string]string{"intermediate_size": "shared_intermediate_size"},
-		defaults: `{"max_position_embeddings": 2048, "embedding_multiplier": 1.0, "residual_multiplier": 1.0, "attention_multiplier": 1.0, "logits_scaling": 1.0,
-			"bos_token_id": 1, "eos_token_id": 2}`,
-		ignored: strings.Fields(`intermediate_size num_experts_per_tok output_router_logits router_aux_loss_coef normalization_function init_method time_step_limit
-			mamba_n_heads mamba_n_groups mamba_d_state mamba_d_head mamba_d_conv mamba_expand mamba_chunk_size mamba_conv_bias mamba_proj_bias`),
-		// transformers checks that the heads of state-space layers divide their width, even if there is no such layer.
-		constant: map[string]string{"attention_dropout": "0.0", "num_local_experts": "0", "num_experts_per_tok": "0", "mamba_n_heads": "1"},
-	},
+	"qwen3_5_text": qwen35, "qwen3_5_moe_text": qwen35MoE, "lfm2": lfm2, graniteHybridType: graniteHybrid, nemotronType: nemotron,
 	"granite": {
 		architecture: "GraniteForCausalLM", names: llamaNames, features: gated,
 		keys: []key{attentionBias, mlpBias, embeddingMultiplier, residualMultiplier, attentionMultiplier, logitsScaling},

@@ -14,6 +14,8 @@ type Features struct {
 	QKNorm      Span // which part of queries and keys is normed together
 	QKNormLast  bool // that norm comes after the rotation; else before it
 
+	OutputGate OutputGate // on the result of attention
+
 	Gated         bool // MLPs are down(act(gate) ⊙ up), else down(act(up))
 	Act           Activation
 	AttentionBias bool // biases on q, k and v
@@ -63,11 +65,12 @@ const (
 	SiLU     Activation = "silu"
 	GELU     Activation = "gelu"
 	GELUTanh Activation = "gelu_pytorch_tanh"
+	ReLU2    Activation = "relu2" // only without a gate
 )
 
 // activations maps the names in config.json to activations.
 var activations = map[string]Activation{
-	"silu": SiLU, "swish": SiLU, "gelu": GELU, "gelu_pytorch_tanh": GELUTanh, "gelu_new": GELUTanh,
+	"silu": SiLU, "swish": SiLU, "gelu": GELU, "gelu_pytorch_tanh": GELUTanh, "gelu_new": GELUTanh, "relu2": ReLU2,
 }
 
 // Rotary tells whether queries and keys are rotated by their positions. Models without a rotation add a learned

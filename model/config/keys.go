@@ -113,7 +113,7 @@ func (c Config) validateFeatures() error {
 			return fmt.Errorf("%s is %v; it must be a positive number", name, x)
 		}
 	}
-	if _, known := activations[string(c.Act)]; !known || c.Act == SiLU && !c.Gated {
+	if _, known := activations[string(c.Act)]; !known || c.Act == SiLU && !c.Gated || c.Act == ReLU2 && c.Gated {
 		return fmt.Errorf("act is %s in an MLP without a gate; it must be %s or %s", c.Act, GELU, GELUTanh)
 	}
 	if c.QueryScalar < 0 {

@@ -8,6 +8,8 @@ type Layer struct {
 	Mixer                   Mixer
 	Heads, KVHeads, HeadDim int // of attention
 	Latent                  Latent
+	Gate                    OutputGate
+	Linear                  Linear // of a recurrent mixer
 
 	MLP     int  // inner width of the MLP; 0: the layer has none
 	Gated   bool // the MLP's first product is gate | up
@@ -20,6 +22,10 @@ type Mixer uint8
 // The mixers.
 const (
 	Attention Mixer = iota
+	GatedDeltaNet
+	Mamba2
+	ShortConv
+	NoMixer // the layer is an MLP or experts alone
 )
 
 // Layer returns the shape of layer i.
@@ -28,7 +34,7 @@ func (c Config) Layer(i int) Layer {
 	if l.MLP = c.SharedMLP; !l.Experts {
 		l.MLP = c.MLP
 	}
-	return l
+	return c.withMixer(i, l)
 }
 
 // LayerShapes lists the different shapes that the model's layers have, in the order of their first layers.
@@ -49,6 +55,9 @@ func (l Layer) KeyCols() int { return l.KVHeads * l.HeadDim }
 
 // MixerInCols is the number of columns of the product that the mixer reads: q | k | v for attention.
 func (l Layer) MixerInCols() int {
+	if !l.Plain() {
+		return l.InColumn(Output)
+	}
 	if l.Latent.Enabled() {
 		return l.QueryInCols() + l.Latent.KVRank + l.Latent.RopeDim
 	}
@@ -57,6 +66,9 @@ func (l Layer) MixerInCols() int {
 
 // MixerOutCols is the width of the mixer's result, which the output product reads.
 func (l Layer) MixerOutCols() int {
+	if l.Mixer != Attention {
+		return l.Linear.Width()
+	}
 	if l.Latent.Enabled() {
 		return l.Heads * l.Latent.ValueDim
 	}

@@ -21,6 +21,8 @@ type Tensor struct {
 	// ByHead is the number of heads if files of Hugging Face store query, key and value of the first head, then
 	// those of the second, and so on. Everywhere else all queries come first. ByHead is 0 for other tensors.
 	ByHead int
+	// Taps is the length of a convolution whose weight this vector is. Files store it as [channels, 1, Taps].
+	Taps int
 }
 
 // Role is what a tensor does in the model.
@@ -41,8 +43,14 @@ const (
 	Query
 	Key
 	Value
+	Gate // see [HeadGate]. In a recurrent mixer, the roles from Query to Gate are the matrices of its first product, in order
 	QueryNorm
 	KeyNorm
+	Conv // these five are the vectors of a recurrent mixer
+	MixerNorm
+	ALog
+	StepBias
+	Skip
 	QueryUp // of latent attention, where Query and Key are the products that make its two vectors
 	KeyValueUp
 	Output
@@ -104,6 +112,9 @@ func (t Tensor) Shape() []int64 {
 
 // FileShape is the tensor's shape in files of Hugging Face.
 func (t Tensor) FileShape() []int64 {
+	if t.Taps > 0 {
+		return []int64{int64(t.Cols / t.Taps), 1, int64(t.Taps)}
+	}
 	if n := int64(t.Cols / CorrectionTerms); t.Role == CorrectionBias && strings.Contains(t.Name, ".moe_statics.") {
 		return []int64{1, n} // ERNIE's
 	} else if t.Role == CorrectionBias {
@@ -180,10 +191,11 @@ func (c Config) layer(i int) []Tensor {
 	if t.l.Experts {
 		t.names = n.renamed(n.shared)
 	}
-	t.norm(AttentionNorm, c.Hidden)
-	t.attention()
+	t.mixer()
 	t.norm(AttentionNormAfter, c.Hidden)
-	t.norm(MLPNorm, c.Hidden)
+	if t.l.HasMLP() {
+		t.norm(MLPNorm, c.Hidden)
+	}
 	if t.l.MLP > 0 {
 		t.mlp()
 	}
@@ -191,6 +203,7 @@ func (c Config) layer(i int) []Tensor {
 		t.list = c.experts(t.list, t.prefix)
 	}
 	t.norm(MLPNormAfter, c.Hidden)
+	t.mixerVectors()
 	return t.list
 }
 

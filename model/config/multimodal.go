@@ -44,6 +44,14 @@ var composites = map[string]composite{
 		defaults: `{"vocab_size": 152064, "hidden_size": 8192, "intermediate_size": 29568, "num_hidden_layers": 80, "num_attention_heads": 64,
 			"num_key_value_heads": 8, "rms_norm_eps": 1e-5, "rope_theta": 1000000.0, "max_window_layers": 80, "bos_token_id": 151643, "eos_token_id": 151645}`,
 	},
+	"qwen3_5": {
+		architecture: "Qwen3_5ForConditionalGeneration", text: map[string]string{"": "qwen3_5_text", "qwen3_5_text": "qwen3_5_text"},
+		defaults: `{"vocab_size": 248320, "hidden_size": 4096, "intermediate_size": 12288, "num_hidden_layers": 32, "num_attention_heads": 16}`,
+	},
+	"qwen3_5_moe": {
+		architecture: "Qwen3_5MoeForConditionalGeneration", text: map[string]string{"": "qwen3_5_moe_text", "qwen3_5_moe_text": "qwen3_5_moe_text"},
+		defaults: `{"vocab_size": 248320, "hidden_size": 2048, "num_hidden_layers": 40, "num_attention_heads": 16}`,
+	},
 	"qwen3_vl": {
 		architecture: "Qwen3VLForConditionalGeneration", text: map[string]string{"": "qwen3", "qwen3_vl_text": "qwen3"},
 		defaults: `{"vocab_size": 151936, "hidden_size": 4096, "intermediate_size": 22016, "num_hidden_layers": 32, "num_attention_heads": 32,

@@ -20,7 +20,7 @@ func Parse(configJSON []byte) (Config, []string, error) {
 	if len(configJSON) > fileBytesMax {
 		return Config{}, nil, fmt.Errorf("config.json has %d bytes, more than %d; is it a configuration?", len(configJSON), fileBytesMax)
 	}
-	keys, err := newObject("config.json", configJSON)
+	keys, err := newObject("config.json", StrictJSON(configJSON))
 	if err != nil {
 		return Config{}, nil, err
 	}
@@ -44,12 +44,8 @@ func resolve(o *object) (Config, error) {
 	}
 	fam := families[name]
 	o.defaults = append(o.defaults, mustObject(fam.defaults)...)
-	if fam.hybrid {
-		if err := refuseHybrid(o, name); err != nil {
-			return Config{}, err
-		}
-	}
 	o.members = slices.DeleteFunc(o.members, func(m strictjson.Member) bool { return slices.Contains(fam.ignored, m.Key) })
+	o.prepareHybrid(name)
 	if err := refuseForeignArithmetic(o, fam); err != nil {
 		return Config{}, err
 	}
@@ -68,6 +64,7 @@ func resolve(o *object) (Config, error) {
 	c.readHeads(o)
 	o.sameInAllLayers(fam.mixture.lists)
 	c.readKeys(o, fam.keys)
+	c.readMixers(o)
 	c.readExperts(o)
 	c.readTokens(o)
 	c.readUnrotated(o)
@@ -82,14 +79,6 @@ func resolve(o *object) (Config, error) {
 		}
 	}
 	return c, c.Validate()
-}
-
-// refuseHybrid refuses a model of a hybrid family unless all its layers are attention with a plain MLP.
-func refuseHybrid(o *object, name string) error {
-	if err := refuseLacking(o, name); err != nil || o.present("layer_types") {
-		return err
-	}
-	return fmt.Errorf("%w: layer_types is missing, so all layers of this %s model are state-space layers, which are not computed here", ErrUnsupported, name)
 }
 
 // size reads a size that must be given, under the family's own name or the common one.
@@ -135,7 +124,7 @@ func (c *Config) readActivation(o *object) {
 	key := c.key("hidden_act")
 	name := o.text(key, string(c.Act))
 	act, known := activations[name]
-	if !known || act == SiLU && !c.Gated {
+	if !known || act == SiLU && !c.Gated || act == ReLU2 && c.Gated {
 		o.fail("%w: %s is %q, which is not computed here; choose another model", ErrUnsupported, key, name)
 	}
 	c.Act = act

@@ -18,13 +18,12 @@ type feature struct {
 
 var foreign = []feature{
 	{about: "an encoder", keys: []string{"is_encoder_decoder", "num_encoder_layers", "encoder_layers"}},
-	{about: "linear attention", keys: []string{"linear_num_key_heads", "linear_key_head_dim", "linear_attn_config"}, layers: []string{"linear_attention"}},
-	{about: "state-space or recurrent layers", layers: []string{"mamba", "linear_attention"},
+	{about: "linear attention of a kind of its own", keys: []string{"linear_num_key_heads", "linear_key_head_dim", "linear_attn_config"}, layers: []string{"linear_attention"}},
+	{about: "state-space or recurrent layers of a kind of its own", layers: []string{"mamba", "linear_attention"},
 		keys: []string{"state_size", "mamba_d_state", "mamba_n_heads", "ssm_state_size", "lru_width", "rwkv_version", "attention_hidden_size"}},
-	{about: "short convolutions", keys: []string{"conv_L_cache"}, layers: []string{"conv"}},
+	{about: "short convolutions of a kind of its own", keys: []string{"conv_L_cache"}, layers: []string{"conv"}},
 	{about: "latent attention of a kind of its own", keys: []string{"kv_lora_rank"}},
 	{about: "attention in chunks", keys: []string{"attention_chunk_size"}, layers: []string{"chunked_attention"}},
-	{about: "a gate on attention's output", keys: []string{"attn_output_gate"}},
 	{about: "a mixture of experts of a kind of its own", keys: []string{"num_experts", "num_local_experts", "n_routed_experts", "moe_num_experts"}},
 	{about: "positions by ALiBi", keys: []string{"alibi"}},
 	{about: "embeddings in every layer", keys: []string{"hidden_size_per_layer_input"}},

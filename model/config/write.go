@@ -50,6 +50,7 @@ func (c Config) JSON(dtype string) ([]byte, error) {
 	c.writeKeys(&w, fam.keys)
 	c.writeExperts(&w)
 	c.writeWindow(&w)
+	c.writeMixers(&w)
 	c.writeRope(&w)
 	for key, value := range fam.constant {
 		w.put(key, json.RawMessage(value))
@@ -70,9 +71,6 @@ func (c Config) writeWindow(w *writer) {
 	rule, window := families[c.Family].windows, 0
 	for _, v := range c.Window {
 		window = max(window, v)
-	}
-	if families[c.Family].hybrid {
-		w.put("layer_types", slices.Repeat([]string{"attention"}, c.Layers))
 	}
 	if rule == noWindows {
 		return
@@ -199,6 +197,7 @@ func (w *writer) put(key string, value any) {
 	if w.values == nil {
 		w.values = map[string]any{}
 	}
+	w.remove(key)
 	w.keys = append(w.keys, key)
 	w.values[key] = value
 }

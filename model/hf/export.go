@@ -327,7 +327,7 @@ func writeTensor(file vfs.File, src Source, dtype DType, t config.Tensor) error 
 		}
 		read = copyOf(whole)
 	}
-	empty := !t.Bias && !(t.Vector && src.Config().NormPlusOne) && t.Part == config.NoAdapter // may be zero throughout; B of an adapter begins with zeros
+	empty := !t.Bias && !(t.Vector && src.Config().NormPlusOne) && t.Role != config.ALog && t.Role != config.StepBias && t.Part == config.NoAdapter // may be zero throughout; B of an adapter begins with zeros
 	err := writeValues(file, dtype, t.Elements(), func(off int64, dst []float32) error {
 		err := read(off, dst)
 		empty = empty && allZero(dst)

@@ -124,7 +124,7 @@ func (f *Folder) readDescriptions(fsys vfs.FS) error {
 	if err := checkPointer("config.json", raw); err != nil {
 		return err
 	}
-	raw = unmarked(raw)
+	raw = config.StrictJSON(unmarked(raw))
 	f.descriptions["config.json"] = raw
 	if f.config, f.notices, err = config.Parse(raw); err != nil {
 		return err
@@ -249,6 +249,9 @@ func (f *Folder) matchTensors() error {
 			return fmt.Errorf("tensor %q is stored as %s; only F32, BF16 and F16 are read", t.Name, s.dtype)
 		}
 		s.transposed, s.byHead = t.Transposed && s.packed == nil, t.ByHead
+		if t.Taps > 0 {
+			s.shape = t.Shape()
+		}
 		if t.Role == config.CorrectionBias {
 			s = s.inTerms()
 		}

@@ -1,6 +1,6 @@
 """Loads a model of every family, as Skein exports it, with transformers, and compares it with the original.
 
-    .cache/oracle/bin/python scripts/oracle/families_check.py
+    .cache/oracle/bin/python scripts/oracle/families_check.py [NAME...]
 
 The models are those of model_golden.py. transformers must load each folder without a warning, a missing, an unexpected or a
 mismatched key, hold the same values, and give the same logits. (GELU by tanh goes by two names, which round differently.)
@@ -39,6 +39,8 @@ def main():
         subprocess.run(["go", "test", "-count=1", "-run", "TestExportEveryFamily|TestAMultimodalExport", "./model/hf"], cwd=ROOT, check=True,
                        env=dict(os.environ, SKEIN_EXPORT_TO=out))
         for name, conf in (golden.MODELS | golden.MULTIMODAL).items():
+            if sys.argv[1:] and name not in sys.argv[1:]:
+                continue
             original = golden.build(conf)
             said.lines.clear()
             with warnings.catch_warnings(record=True) as warned:

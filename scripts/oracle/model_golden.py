@@ -33,6 +33,15 @@ LATENT = dict(MIXTURE, num_attention_heads=3, num_key_value_heads=3, q_lora_rank
     n_routed_experts=4, num_experts_per_tok=2, moe_intermediate_size=9, first_k_dense_replace=1)
 LLAMA4 = dict(model_type="llama4_text", head_dim=10, intermediate_size=11, intermediate_size_mlp=21, num_local_experts=3, interleave_moe_layer_step=2,
     no_rope_layers=[1, 0], attention_chunk_size=8, floor_scale=6, attn_scale=0.4)
+DELTA_NET = dict(layer_types=["linear_attention", "full_attention"], head_dim=12, linear_num_key_heads=2, linear_num_value_heads=4, linear_key_head_dim=7,
+    linear_value_head_dim=5, rope_parameters=dict(rope_type="default", rope_theta=10000.0, partial_rotary_factor=0.5, mrope_section=[1, 1, 1], mrope_interleaved=True))
+QWEN_EXPERTS = dict(num_experts=3, num_experts_per_tok=2, moe_intermediate_size=7, shared_expert_intermediate_size=11)
+GRANITE_H = dict(MIXTURE, model_type="granitemoehybrid", architectures=["GraniteMoeHybridForCausalLM"], layer_types=["mamba", "attention"], mamba_n_heads=6,
+    mamba_d_state=7, mamba_chunk_size=16, shared_intermediate_size=19, position_embedding_type="nope", tie_word_embeddings=True, embedding_multiplier=3.0,
+    residual_multiplier=0.5, attention_multiplier=0.4, logits_scaling=0.75)
+NEMOTRON = dict(model_type="nemotron_h", architectures=["NemotronHForCausalLM"], vocab_size=47, hidden_size=24, intermediate_size=21, num_attention_heads=2,
+    num_key_value_heads=1, head_dim=10, layer_norm_epsilon=1e-3, max_position_embeddings=64, mamba_num_heads=6, mamba_head_dim=5, ssm_state_size=7, n_groups=2,
+    chunk_size=16, time_step_min=0.4)
 MODELS = {
     "llama-tied-gqa": dict(COMMON, model_type="llama", architectures=["LlamaForCausalLM"], vocab_size=67, hidden_size=39,
         intermediate_size=56, num_attention_heads=3, num_key_value_heads=1, head_dim=16, rms_norm_eps=1e-3, rope_theta=10000.0,
@@ -147,6 +156,16 @@ MODELS = {
         layer_types=["sliding_attention", "full_attention"]),
     "hunyuan": dict(SMALL, model_type="hunyuan_v1_dense", architectures=["HunYuanDenseV1ForCausalLM"], use_qk_norm=True, tie_word_embeddings=True,
         rope_scaling=dict(type="dynamic", alpha=50.0, factor=1.0, beta_fast=32, beta_slow=1, mscale=1.0, mscale_all_dim=1.0)),
+    "qwen3_5": dict(MIXTURE, **DELTA_NET, model_type="qwen3_5_text", architectures=["Qwen3_5ForCausalLM"], num_attention_heads=4, num_key_value_heads=2,
+        tie_word_embeddings=True),
+    "qwen3_5-moe": dict(MIXTURE, **DELTA_NET, **QWEN_EXPERTS, model_type="qwen3_5_moe_text", architectures=["Qwen3_5MoeForCausalLM"], attention_bias=True),
+    "lfm2": dict(MIXTURE, model_type="lfm2", architectures=["Lfm2ForCausalLM"], num_hidden_layers=3, full_attn_idxs=[1], norm_eps=1e-3, conv_bias=True,
+        block_ff_dim=25, block_ffn_dim_multiplier=1.1, block_multiple_of=7),
+    "granite4-h": dict(GRANITE_H, num_local_experts=0, num_experts_per_tok=0, time_step_limit=[0.4, 1.0], mamba_n_groups=2, mamba_proj_bias=True),
+    "granite4-h-moe": dict(GRANITE_H, num_local_experts=3, num_experts_per_tok=2, intermediate_size=7),
+    "nemotron-h": dict(NEMOTRON, hybrid_override_pattern="M-*-"),
+    "nemotron-h-moe": dict(NEMOTRON, hybrid_override_pattern="ME*", n_routed_experts=4, moe_intermediate_size=9, moe_shared_expert_intermediate_size=13,
+        routed_scaling_factor=2.5),
     "gpt2-tanh": dict(GPT2, vocab_size=69, n_embd=39, n_head=3, n_inner=130, activation_function="gelu_new"),
     "gpt2-erf-untied": dict(GPT2, vocab_size=63, n_embd=40, n_head=5, n_inner=None, activation_function="gelu",
         tie_word_embeddings=False),
@@ -168,6 +187,10 @@ MULTIMODAL = {
         vision_config=dict(SEEING, vision_output_dim=8, projector_input_dim=8, projector_output_dim=8)),
     "qwen2_5_vl": dict(TEXT, model_type="qwen2_5_vl", architectures=["Qwen2_5_VLForConditionalGeneration"], tie_word_embeddings=True,
         vision_config=dict(QWEN_SEEING, fullatt_block_indexes=[0]), rope_theta=1e6, rope_scaling=dict(type="mrope", mrope_section=[2, 1, 1])),
+    "qwen3_5": dict(model_type="qwen3_5", architectures=["Qwen3_5ForConditionalGeneration"], vision_config=dict(QWEN_SEEING, num_position_embeddings=4),
+        tie_word_embeddings=True, text_config=dict(TEXT, **DELTA_NET, model_type="qwen3_5_text", tie_word_embeddings=True)),
+    "qwen3_5_moe": dict(model_type="qwen3_5_moe", architectures=["Qwen3_5MoeForConditionalGeneration"], vision_config=dict(QWEN_SEEING, num_position_embeddings=4),
+        text_config=dict(TEXT, **DELTA_NET, **QWEN_EXPERTS, model_type="qwen3_5_moe_text")),
     "qwen3_vl": dict(model_type="qwen3_vl", architectures=["Qwen3VLForConditionalGeneration"],
         vision_config=dict(QWEN_SEEING, num_position_embeddings=4, deepstack_visual_indexes=[0]),
         text_config=dict(TEXT, model_type="qwen3_vl_text", head_dim=12, rope_scaling=dict(rope_type="default", mrope_section=[2, 2, 2], mrope_interleaved=True))),
@@ -253,7 +276,7 @@ def build(conf):
     with torch.no_grad():
         for k, p in (part for k, p in m.named_parameters() for part in stored(m, k, p)):
             x = torch.from_numpy(draw(k, p.numel()))
-            if k.endswith(NORMS) and "gemma" in m.config.model_type:
+            if k.endswith(NORMS) and m.config.model_type.startswith(("gemma", "qwen3_5")):
                 x -= 1  # the family adds 1 to the weight
             if is_conv1d(m, k):
                 p.copy_(x.reshape(p.shape[::-1]).T)
@@ -269,12 +292,14 @@ def build(conf):
 
 def corrections(m):
     """The routers' correction biases, by their names in files."""
-    return [(k.replace("gate.moe_statics", "moe_statics"), b) for k, b in m.state_dict().items() if k.endswith("e_score_correction_bias")]
+    return [(stored(m, k, b)[0][0].replace("gate.moe_statics", "moe_statics"), b) for k, b in m.state_dict().items() if k.endswith("e_score_correction_bias")]
 
 
 def stored(m, name, t):
     """What files have for a parameter or its gradient: its name, or each expert's names with views."""
     name = name.replace("model.language_model.", "model.").removeprefix("language_model.")
+    if m.config.model_type == "nemotron_h":
+        name = name.replace("model.", "backbone.")
     if m.config.model_type == "gpt_neox":
         name = name.replace("lm_head", "embed_out")
     gate, up, down = "gate_proj", "up_proj", "down_proj"
@@ -286,8 +311,8 @@ def stored(m, name, t):
     prefix, _, kind = name.rpartition(".")
     if "llama4" in m.config.model_type:
         t = t.transpose(1, 2)
-    if kind == "down_proj":
-        return [(f"{prefix}.{e}.{down}.weight", x) for e, x in enumerate(t)]
+    if kind != "gate_up_proj":
+        return [(f"{prefix}.{e}.{down if kind == 'down_proj' else up}.weight", x) for e, x in enumerate(t)]
     return [(f"{prefix}.{e}.{half}.weight", x) for e, both in enumerate(t) for half, x in zip((gate, up), both.chunk(2))]
 
 
@@ -326,14 +351,15 @@ def main():
         m = build(conf)
         if name in MULTIMODAL:
             build(conf).to(torch.bfloat16).save_pretrained(os.path.join(OUT, name))
-        alone = "llama4" in conf["model_type"]  # it counts positions from the first row, whatever position_ids says
+        # Llama 4 counts positions from the first row, whatever position_ids says, and recurrent mixers know no mask.
+        alone = "llama4" in conf["model_type"] or any(k.endswith(("A_log", "conv.weight")) for k, _ in m.named_parameters())
         if not alone:
             check_mask(m, conf)
         ids, targets, pos, doc = tokens(name, m.config.get_text_config().vocab_size)
         att = masks(m, doc)
         run = lambda: m(input_ids=ids, position_ids=pos, attention_mask=att).logits
         if alone:
-            run = lambda: torch.cat([m(input_ids=one[None]).logits[0] for one in ids.reshape(-1).split(sum(DOCS, []))])
+            run = lambda: torch.cat([m(input_ids=one[None], use_cache=False).logits[0] for one in ids.reshape(-1).split(sum(DOCS, []))])
         loss = lambda lg: F.cross_entropy(lg.reshape(-1, lg.size(-1)), targets.reshape(-1), ignore_index=-100)
         logits = run()
         first = loss(logits)

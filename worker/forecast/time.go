@@ -36,11 +36,11 @@ type work struct {
 }
 
 func workOf(c config.Config, trained int64, tokens int) (w work) {
-	inner, mlps := float64(c.Heads*c.HeadDim), 0.
+	mlps := 0.
 	for layer := range c.Layers {
 		l := c.Layer(layer)
 		w.products += float64(c.Hidden*(l.MixerInCols()+l.MixerOutCols()) + l.Latent.QueryRank*l.QueryCols() + l.Latent.KVRank*l.KeyValueUpCols())
-		mlp := float64(c.Hidden * c.MLP)
+		mlp := float64(c.Hidden * l.MLP)
 		if c.ExpertsAt(layer) {
 			mlp = float64(c.Hidden * (c.ExpertMLP*c.TokenExperts + c.SharedMLP))
 		}
@@ -49,7 +49,8 @@ func workOf(c config.Config, trained int64, tokens int) (w work) {
 		if window := c.WindowAt(layer); window > 0 {
 			met = min(met, 2*float64(window))
 		}
-		w.attention += inner * met // half of the sequence comes before a token, for scores and for sums
+		w.attention += float64(3 * l.Linear.Width() * l.Linear.KeyDim) // linear attention passes its state two or three times
+		w.attention += float64(l.QueryCols()) * met                    // half of the sequence comes before a token, for scores and for sums
 	}
 	w.gateUp = 2 * mlps
 	w.products += 3*mlps + float64(c.Hidden*c.Vocab)
