@@ -62,8 +62,13 @@ func (w Workload) Flop() float64 {
 	}
 	t := float64(w.SeqLen)
 	pairs := float64(w.Batch) * t * (t + 1) / 2
-	attention := 6 * 2 * pairs * float64(w.Model.Heads*w.Model.HeadDim*w.Model.Layers)
-	return each*weights*float64(w.Tokens()) + attention
+	var mixers float64
+	for i := range w.Model.Layers {
+		l := w.Model.Layer(i)
+		x := l.Linear
+		mixers += 6*2*pairs*float64(l.QueryCols()) + 3*float64(w.Tokens())*mixerFlop(l.Mixer == config.GatedDeltaNet, x.Width()*x.KeyDim, x.Channels()*x.Taps)
+	}
+	return each*weights*float64(w.Tokens()) + mixers
 }
 
 // Workloads lists the training steps. With quick, they have little data and only show that everything runs.
@@ -78,6 +83,9 @@ func Workloads(quick bool) []Workload {
 		{Name: "smollm2-high-step", Model: smol, Precision: device.F32, Batch: 4, SeqLen: 512, High: true},
 		{Name: "smollm2-bf16-long", Model: smol, Precision: device.BF16, Batch: 1, SeqLen: 4096},
 		{Name: "lora-smollm2-step", Model: smol, Precision: device.BF16, Batch: 4, SeqLen: 512, Adapter: adapter.Config{Rank: 16, Alpha: 32}},
+		{Name: "qwen35-bf16-step", Model: qwen35(1), Precision: device.BF16, Batch: 1, SeqLen: 1024},
+		{Name: "qwen35-third-bf16-step", Model: qwen35(3), Precision: device.BF16, Batch: 1, SeqLen: 1024},
+		{Name: "lora-qwen35-step", Model: qwen35(1), Precision: device.BF16, Batch: 1, SeqLen: 512, Adapter: adapter.Config{Rank: 16, Alpha: 32}},
 		{Name: "llama1b-bf16-step", Model: llama(2048, 8192, 16, 32, true), Precision: device.BF16, Batch: 1, SeqLen: 1024},
 		{Name: "llama8b-bf16-step", Model: part8B(), Precision: device.BF16, Batch: 1, SeqLen: 1024},
 		{Name: "tiny-bf16-step", Model: smallest(), Precision: device.BF16, Batch: 2, SeqLen: 64},
@@ -131,6 +139,14 @@ func llama(hidden, mlp, layers, heads int, tied bool) config.Config {
 		"num_attention_heads": %d, "num_key_value_heads": 8, "vocab_size": 128256, "max_position_embeddings": 131072,
 		"rms_norm_eps": 1e-5, "rope_theta": 500000, "hidden_act": "silu", "initializer_range": 0.02, "tie_word_embeddings": %t,
 		"bos_token_id": 128000, "eos_token_id": 128001}`, hidden, mlp, layers, heads, tied))
+}
+
+// qwen35 is the text part of Qwen3.5-0.8B, with its layers and its vocabulary divided by a number. A third of it is trained beside
+// PyTorch's in 12 GB.
+func qwen35(divisor int) config.Config {
+	return parse(fmt.Sprintf(`{"model_type": "qwen3_5_text", "hidden_size": 1024, "intermediate_size": 3584, "num_hidden_layers": %d,
+		"num_attention_heads": 8, "num_key_value_heads": 2, "head_dim": 256, "linear_num_value_heads": 16, "vocab_size": %d,
+		"max_position_embeddings": 262144, "rope_theta": 10000000, "tie_word_embeddings": true}`, 24/divisor, 248320/divisor/256*256))
 }
 
 // part8B is a quarter of the layers of Llama 3 with 8 B parameters. With its optimizer it fits one GPU.

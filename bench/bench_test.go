@@ -85,7 +85,7 @@ func TestAStepsLossIsThatOfRandomTokensAndDoesNotDependOnChoices(t *testing.T) {
 func TestTheProfilerSeesEveryOperation(t *testing.T) {
 	watched := reflect.TypeFor[*Profiler]()
 	operations := []reflect.Type{reflect.TypeFor[device.Linears](), reflect.TypeFor[device.Norms](), reflect.TypeFor[device.Attentions](),
-		reflect.TypeFor[device.Tokens](), reflect.TypeFor[device.Updates]()}
+		reflect.TypeFor[device.Mixers](), reflect.TypeFor[device.Tokens](), reflect.TypeFor[device.Updates]()}
 	names := []string{"Upload", "Download", "Copy"}
 	for _, set := range operations {
 		for m := range set.Methods() {

@@ -41,7 +41,7 @@ func (w weights) ReadRange(name string, elemOff int64, dst []float32) error {
 	if !ok {
 		return fmt.Errorf("bench: the model has no tensor %s", name)
 	}
-	if t.Vector {
+	if t.Vector && t.Taps == 0 {
 		one := float32(0)
 		if !isBias(name) {
 			one = 1

@@ -5,7 +5,7 @@ side is `skein bench --lockstep`; bench.py lets the two take turns.
     bench_peer.py step MODEL MODE BATCH TOKENS THREADS
     bench_peer.py products THREADS
 
-MODEL is gpt2 or smollm2, with random weights and no dropout, or lora-smollm2, where peft trains an adapter of rank 16. MODE is one of fp32, autocast
+MODEL is gpt2, smollm2, qwen35 or qwen35-third, with random weights and no dropout. With lora- before it, peft trains an adapter of rank 16. MODE is one of fp32, autocast
 (bf16, parameters and moments stay fp32) and bf16 (parameters and moments too), with
 "-compile" behind it for torch.compile. The optimizer is fused AdamW, gradients are clipped.
 """
@@ -36,8 +36,15 @@ def load(name):
     if name.startswith("lora-"):
         from peft import LoraConfig, get_peft_model
 
-        targets = ["q_proj", "k_proj", "v_proj", "o_proj", "gate_proj", "up_proj", "down_proj"]
+        targets = ["q_proj", "k_proj", "v_proj", "o_proj", "gate_proj", "up_proj", "down_proj", "in_proj_qkv", "in_proj_z", "out_proj"]
         return get_peft_model(load(name.removeprefix("lora-")), LoraConfig(r=16, lora_alpha=32, target_modules=targets))
+    if name.startswith("qwen35"):
+        from transformers import Qwen3_5ForCausalLM, Qwen3_5TextConfig
+
+        divisor = 3 if name.endswith("-third") else 1
+        return Qwen3_5ForCausalLM(Qwen3_5TextConfig(
+            vocab_size=248320 // divisor // 256 * 256, hidden_size=1024, intermediate_size=3584, num_hidden_layers=24 // divisor, num_attention_heads=8,
+            num_key_value_heads=2, linear_num_value_heads=16, tie_word_embeddings=True, attn_implementation="sdpa"))
     if name == "gpt2":
         return GPT2LMHeadModel(GPT2Config(attn_pdrop=0, embd_pdrop=0, resid_pdrop=0, attn_implementation="sdpa"))
     return LlamaForCausalLM(LlamaConfig(
