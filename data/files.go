@@ -36,20 +36,20 @@ func (x *reading) forFile(ctx context.Context, fsys vfs.FS, path string, spec *S
 		all.paths = slices.Concat(train, held)
 	}
 	mapped := func(path string) bool { return x.lacking(x.columnsOf(ctx, fsys, path, spec)) == "" }
-	if len(all.paths) < 2 && !spec.inherited || mapped(path) {
+	if len(all.paths) < 2 && !spec.Inherited || mapped(path) {
 		return x
 	}
 	if !all.searched {
 		all.searched, all.mapped = true, slices.ContainsFunc(all.paths, mapped)
 	}
 	own := x.own()
-	if !all.mapped && !spec.inherited {
+	if !all.mapped && !spec.Inherited {
 		return x
 	}
 	if _, err := own.recognise(own.named(emptyRow(own.columnsOf(ctx, fsys, path, spec)), false)); err != nil {
 		return x
 	}
-	own.unmapped = !spec.inherited
+	own.unmapped = !spec.Inherited
 	return own
 }
 

@@ -38,7 +38,7 @@ type Spec struct {
 	SampleBy string  // the unit that is a row of plain text: line, paragraph or document; "" is line
 
 	Template  Template // parts of examples that are made of text and columns
-	inherited bool     // Columns and Template apply only to files that have their columns, see [Spec.Inherit]
+	Inherited bool     // Columns and Template apply only to files that have their columns, see [Spec.Inherit]
 
 	Learn          Learn   // the turns that are trained on; "" is Answers
 	SequenceLength int     // T

@@ -43,6 +43,9 @@ func expand(fsys vfs.FS, patterns []string, split source.Split) ([]string, error
 			}
 		}
 		if info, err := fsys.Stat(pattern); err == nil && info.IsDir() {
+			if last := lastVersion(fsys, pattern); last != "" {
+				return nil, fmt.Errorf("%s holds the versions of a data set; name one, such as %s", pattern, last)
+			}
 			if found, err = source.Folder(fsys, pattern, split); err != nil {
 				return nil, err
 			}
@@ -61,6 +64,22 @@ func expand(fsys vfs.FS, patterns []string, split source.Split) ([]string, error
 		return nil, fmt.Errorf("no data files are named")
 	}
 	return paths, nil
+}
+
+// VersionFile is the record in the folder of a version of a data set, see package version.
+const VersionFile = "version.skein"
+
+// lastVersion is the newest version in the folder of a data set; "" for any other folder.
+func lastVersion(fsys vfs.FS, dir string) (last string) {
+	names, _ := fsys.ReadDir(dir) // whoever reads the folder reports the error
+	for _, name := range names {
+		if path := filepath.Join(dir, name); strings.HasPrefix(name, "v") && len(path) >= len(last) {
+			if there, _ := vfs.Exists(fsys, filepath.Join(path, VersionFile)); there {
+				last = path
+			}
+		}
+	}
+	return last
 }
 
 // missingFile is the error for a path where nothing is.

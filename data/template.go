@@ -24,9 +24,22 @@ type Mapping struct {
 // IsZero tells whether rows are read by their own column names alone.
 func (m Mapping) IsZero() bool { return len(m.Columns)+len(m.Roles)+len(m.Template) == 0 }
 
-// Equal tells whether two mappings say the same.
-func (m Mapping) Equal(o Mapping) bool {
-	return maps.Equal(m.Columns, o.Columns) && maps.Equal(m.Template, o.Template) && maps.EqualFunc(m.Roles, o.Roles, slices.Equal)
+// SameColumns tells whether two mappings take the same parts of an example from the same columns. The words of their templates may
+// differ, and so may their system messages.
+func (m Mapping) SameColumns(o Mapping) bool {
+	columns := func(m Mapping) map[string][]string {
+		parts := map[string][]string{}
+		for part, name := range m.Columns {
+			parts[part] = []string{name}
+		}
+		for part, source := range m.Template {
+			if t, err := rowtemplate.Parse(source); err == nil && part != systemPart {
+				parts[part] = slices.Sorted(slices.Values(t.Columns()))
+			}
+		}
+		return parts
+	}
+	return maps.EqualFunc(columns(m), columns(o), slices.Equal) && maps.EqualFunc(m.Roles, o.Roles, slices.Equal)
 }
 
 // Validate refuses a template that cannot be read.
@@ -67,7 +80,7 @@ func (s Spec) Inherit(m Mapping) Spec {
 		return all
 	}
 	s.Columns, s.Template = inherit(s.Columns, m.Columns), inherit(s.Template, m.Template)
-	s.inherited = !slices.ContainsFunc(own, func(part string) bool { return asked[part] })
+	s.Inherited = !slices.ContainsFunc(own, func(part string) bool { return asked[part] })
 	if len(s.Roles) == 0 {
 		s.Roles = m.Roles
 	}

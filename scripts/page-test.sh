@@ -17,7 +17,7 @@ if ! cmp -s web/test/package-lock.json "$modules/package-lock.json" || [ ! -d "$
   echo "fetching the browser's driver and the type checker, once"
   mkdir -p "$modules"
   cp web/test/package.json web/test/package-lock.json "$modules"
-  npm ci --prefix "$modules" --ignore-scripts --no-audit --no-fund --loglevel=error
+  npm ci --prefix "$(realpath "$modules")" --ignore-scripts --no-audit --no-fund --loglevel=error
 fi
 "$modules/node_modules/.bin/tsc" -p web/test
 for file in uPlot.iife.min.js uPlot.min.css; do

@@ -68,6 +68,17 @@ func Page(first string, api http.Handler) http.Handler {
 	return served("", first, mux)
 }
 
+// Shared is a Page that answers under any name of its machine. It belongs behind a key: a browser keeps that for the name
+// in the link, so another site that has its own name lead here does not get it.
+func Shared(first string, api http.Handler) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("/api/", api)
+	return served(anyHost, first, mux)
+}
+
+// anyHost as the name of a page stands for all names.
+const anyHost = "*"
+
 // served adds the files of the page to what answers its scripts.
 func served(host, first string, mux *http.ServeMux) http.Handler {
 	all := files()
@@ -90,7 +101,7 @@ func guard(host string, next http.Handler) http.Handler {
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
-		if r.TLS == nil && !named(r.Host, host) {
+		if r.TLS == nil && host != anyHost && !named(r.Host, host) {
 			fail(w, http.StatusForbidden, fmt.Sprintf("this page is not at %q; open it by the address of its machine, such as http://127.0.0.1:7401", r.Host))
 			return
 		}

@@ -102,7 +102,7 @@ func (c compareConfig) validate(precision jobspec.Precision) error {
 }
 
 // complete makes the judge and the price of their flags.
-func (c *compareConfig) complete(key string) error {
+func (c *compareConfig) complete(key string) (err error) {
 	c.Named = func(model string) (name, path string, err error) {
 		if name, path, err = named(model); path == model {
 			name = model // it has no name but its path
@@ -126,18 +126,23 @@ func (c *compareConfig) complete(key string) error {
 			return fmt.Errorf("--remote: %w", err)
 		}
 	}
-	if c.JudgeURL == "" {
-		if c.JudgeModel != "" {
-			return errors.New("--judge-model names a model at the server that --judge names; give both")
+	c.Judge, err = judgeOf(c.JudgeURL, c.JudgeModel, key)
+	return err
+}
+
+// judgeOf is the judge of the flags --judge and --judge-model; nil if there is none.
+func judgeOf(url, model, key string) (*judge.Judge, error) {
+	if url == "" {
+		if model != "" {
+			return nil, errors.New("--judge-model names a model at the server that --judge names; give both")
 		}
-		return nil
+		return nil, nil
 	}
-	j := &judge.Judge{Client: judge.Client{URL: c.JudgeURL, Model: c.JudgeModel, Key: key}}
-	c.Judge = j
+	j := &judge.Judge{Client: judge.Client{URL: url, Model: model, Key: key}}
 	if err := j.Check(); err != nil {
-		return fmt.Errorf("--judge: %w", err)
+		return nil, fmt.Errorf("--judge: %w", err)
 	}
-	return nil
+	return j, nil
 }
 
 func runCompare(ctx context.Context, std streams, eng engine, cfg compareConfig, precision jobspec.Precision, output string) error {

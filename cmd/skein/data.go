@@ -33,12 +33,12 @@ type preparedReport struct {
 func newData(std streams, eng engine) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "data",
-		Short:   "Inspect, clean and prepare training data",
+		Short:   "Inspect, clean, version and prepare training data",
 		Example: "  skein data show -f job.yaml\n  skein data prepare -f job.yaml",
 		Args:    args(),
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(newShow(std), newCheck(std, eng), newReview(std, eng), newFix(std, eng), newPrepare(std))
+	c.AddCommand(newShow(std), newCheck(std, eng), newReview(std, eng), newFix(std, eng), newAdd(std), newDataLog(std), newPrepare(std))
 	return c
 }
 

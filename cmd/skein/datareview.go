@@ -48,12 +48,7 @@ it, and the same command resumes. Editing uses $VISUAL or $EDITOR.`,
 				return usageError{fmt.Errorf("--sample is %d; 0 shows all rows", cfg.Sample)}
 			}
 			if cfg.Page != "" {
-				for _, a := range args {
-					if there, err := vfs.Exists(vfs.OS, a); err == nil && !there && checkPageAddress("page", a) == nil {
-						return usageError{fmt.Errorf("an address belongs to its flag: --page=%s", a)}
-					}
-				}
-				if err := checkPageAddress("page", cfg.Page); err != nil {
+				if err := checkPageFlag(cfg.Page, args); err != nil {
 					return err
 				}
 			}
@@ -76,6 +71,16 @@ it, and the same command resumes. Editing uses $VISUAL or $EDITOR.`,
 	f.Lookup("page").NoOptDefVal = "127.0.0.1:0"
 	outputFlag(c, &output)
 	return c
+}
+
+// checkPageFlag checks the address of --page, and that none stands among the arguments: the flag takes its value after = only.
+func checkPageFlag(address string, args []string) error {
+	for _, a := range args {
+		if there, err := vfs.Exists(vfs.OS, a); err == nil && !there && checkPageAddress("page", a) == nil {
+			return usageError{fmt.Errorf("an address belongs to its flag: --page=%s", a)}
+		}
+	}
+	return checkPageAddress("page", address)
 }
 
 // reviewedName is the usual name of a result: beside the data, if that is one file.
@@ -111,25 +116,32 @@ func runReview(ctx context.Context, std streams, from *dataFlags, files []string
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	if cfg.Page != "" {
-		err = reviewOnPage(ctx, std, s, cfg.Page)
-	} else {
-		err = newReviewer(std, s).run(ctx)
-	}
-	if err != nil && !errors.Is(err, context.Canceled) {
-		return err
-	}
-	if n := s.Counts(); n.Kept+n.Dropped+n.Edited == 0 {
-		fmt.Fprintln(std.err, "nothing was decided, so nothing is written")
-		return nil
-	}
-	end = std.during("writing the rows")
-	w, err := s.Write(context.WithoutCancel(ctx)) // whoever stops wants the result, too
-	if end(); err != nil {
+	w, written, err := goThrough(ctx, std, s, cfg.Page, "review.html")
+	if err != nil || !written {
 		return err
 	}
 	n := s.Counts()
 	return std.report(output, w, reviewedText(w, n.Next < n.Queue || cfg.Sample == 0 && n.Queue < n.Data))
+}
+
+// goThrough shows the rows in the terminal, or at an address on the page of the file first. Then it writes the result, if
+// anything was decided.
+func goThrough(ctx context.Context, std streams, s *review.Session, address, first string) (w review.Written, written bool, err error) {
+	if address != "" {
+		err = reviewOnPage(ctx, std, s, address, first)
+	} else {
+		err = newReviewer(std, s).run(ctx)
+	}
+	if err != nil && !errors.Is(err, context.Canceled) {
+		return w, false, err
+	}
+	if n := s.Counts(); n.Kept+n.Dropped+n.Edited == 0 {
+		fmt.Fprintln(std.err, "nothing was decided, so nothing is written")
+		return w, false, nil
+	}
+	defer std.during("writing the rows")()
+	w, err = s.Write(context.WithoutCancel(ctx)) // whoever stops wants the result, too
+	return w, err == nil, err
 }
 
 // remarks are the findings about single rows, by the numbers of the rows.
@@ -165,7 +177,7 @@ func reviewedText(w review.Written, more bool) string {
 }
 
 // reviewOnPage serves the page of a review until the person has finished, or ctx ends.
-func reviewOnPage(ctx context.Context, std streams, s *review.Session, address string) error {
+func reviewOnPage(ctx context.Context, std streams, s *review.Session, address, first string) error {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return fmt.Errorf("--page: %w; choose another port", err)
@@ -174,5 +186,5 @@ func reviewOnPage(ctx context.Context, std streams, s *review.Session, address s
 	defer end()
 	key := rand.Text()
 	fmt.Fprintf(std.err, "http://%s/?key=%s\nopen this address in a browser on this machine; Ctrl-C stops, and the same command goes on later\n", l.Addr(), key)
-	return serveUntil(ctx, l, web.Locked(key, web.Page("review.html", s.Handler(end))))
+	return serveUntil(ctx, l, web.Locked(key, web.Page(first, s.Handler(end))))
 }

@@ -38,6 +38,7 @@ var notHere = []string{
 	"skein serve", // until it is stopped: TestServeAnswersUntilItIsStopped
 	"skein man ~", // it writes into the home folder; packages have the pages
 	"skein page",  // it runs until Ctrl-C: TestTheAddressThatIsPrintedOpensThePage
+	"judge-page",  // the same: TestAKilledJudgesPageLosesNoVerdict
 	"--kube",      // TestEveryExampleThatNamesKubernetesDoesWhatItSays
 }
 
@@ -73,7 +74,7 @@ func TestEveryExampleOfTheHelpDoesWhatItSays(t *testing.T) {
 		}
 	}
 	// first are examples that others build on.
-	for _, line := range examplesOf("import", "plan", "data prepare", "data show", "data review", "data fix", "doctor", "bench", "version", "certs init", "certs issue", "certs show") {
+	for _, line := range examplesOf("import", "plan", "data prepare", "data show", "data review", "data fix", "data add", "data log", "doctor", "bench", "version", "certs init", "certs issue", "certs show") {
 		run(j, "", line)
 	}
 	apart := examplesJob(t) // the status is 1 where the validation repeats the training
@@ -118,7 +119,7 @@ func TestEveryExampleOfTheHelpDoesWhatItSays(t *testing.T) {
 		workertest.WriteAdapter(t, j.Path(name+"-lora"), j.Path("SmolLM2-135M-Instruct"), nil)
 	}
 	workertest.CopyFolder(t, j.Path("trained"), j.Path("pronounce"))
-	for _, line := range examplesOf("advise", "eval", "eval compare", "checkpoints", "report", "export", "generate") {
+	for _, line := range examplesOf("advise", "eval", "eval compare", "compare", "checkpoints", "report", "export", "generate") {
 		if !strings.Contains(line, "7f3a") && !strings.Contains(line, "--job") {
 			run(j, "", line)
 		}

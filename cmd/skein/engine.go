@@ -32,6 +32,8 @@ type engine interface {
 	Surprise(ctx context.Context, c inference.SurpriseConfig, emit func(console.Event)) ([]check.Surprise, error)
 	// Compare says whether a tuned model is better than its base.
 	Compare(ctx context.Context, c compareConfig, emit func(console.Event)) error
+	// AnswerPairs has two models answer the same rows.
+	AnswerPairs(ctx context.Context, c pairsConfig, emit func(console.Event)) ([]inference.AnswerPair, error)
 	// Generate answers prompts; pieces of the answers go to write as they come.
 	Generate(ctx context.Context, c generateConfig, write func(string), emit func(console.Event)) error
 	// Converse loads a model to talk with. Close it when done.
@@ -83,6 +85,8 @@ type evalConfig struct {
 	By             string   // a column, or "file", whose parts of the data are scored by themselves, too
 	Save           string   // a CSV file for the answers with their scores
 	Tasks          []string // files of lm-eval's tasks
+
+	Mistakes func(inference.Mistakes) // is told the wrong answers; nil: nobody reviews them
 }
 
 // generateConfig is skein generate.

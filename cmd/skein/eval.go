@@ -13,29 +13,22 @@ import (
 	"github.com/skein-ml/skein/internal/console"
 	"github.com/skein-ml/skein/internal/vfs"
 	"github.com/skein-ml/skein/jobspec"
+	"github.com/skein-ml/skein/worker/inference"
 )
 
 func newEval(std streams, eng engine) *cobra.Command {
 	var cfg evalConfig
 	var output, precision string
 	var metrics, settings []string
+	var fix correctionFlags
 	c := &cobra.Command{
 		Use:   "eval MODEL DATA…",
 		Short: "Evaluate a model on held-out data",
-		Long: `Print the mean loss on data files, with the same template, packing and loss mask as in
-training. --exact-match also answers that many examples greedily. --metric scores
-answers from 0 to 100, with a confidence interval:
-
-` + metricHelp() + `
-
-Scores match sacrebleu, rouge-score and SQuAD. MODEL is a Hugging Face folder, a GGUF
-file, OWNER/NAME on the hub, or an adapter. DATA may be a data set (a folder, or
-hub:OWNER/NAME), whose validation or test split is used.
-
---task runs a task file of lm-eval on DATA, or on the files that the task names.`,
+		Long:  evalHelp(),
 		Example: `  skein eval ./pronounce heldout.jsonl
   skein eval ./pronounce heldout.jsonl --exact-match 32 --show 3 -o json
   skein eval ./pronounce heldout.jsonl --metric chrf,f1 --answers 20
+  skein eval ./pronounce heldout.jsonl --answers 20 --review
   skein eval ./pronounce heldout.csv --set data.columns.question=Frage --set data.columns.answer=Antwort
   skein eval ./pronounce --task capitals.yaml`,
 		Args: func(c *cobra.Command, got []string) error {
@@ -56,10 +49,20 @@ hub:OWNER/NAME), whose validation or test split is used.
 			if cfg.Metrics, err = findMetrics(metrics); err != nil {
 				return usageError{fmt.Errorf("--metric: %w", err)}
 			}
+			if err := fix.complete(&cfg); err != nil {
+				return err
+			}
 			if len(cfg.Metrics) > 0 && cfg.Answers == 0 {
 				cfg.Answers = max(cfg.ExactMatch, answersScored)
 			}
-			return runEval(c.Context(), std, eng, cfg, output)
+			var wrong inference.Mistakes
+			if fix.wanted() {
+				cfg.Mistakes = func(m inference.Mistakes) { wrong = m }
+			}
+			if err := runEval(c.Context(), std, eng, cfg, output); err != nil || !fix.wanted() {
+				return err
+			}
+			return fix.correct(c.Context(), std, wrong, output)
 		},
 	}
 	f := c.Flags()
@@ -75,12 +78,30 @@ hub:OWNER/NAME), whose validation or test split is used.
 	f.IntVar(&cfg.Show, "show", 0, "how many of the answers to print")
 	f.IntVar(&cfg.MaxNewTokens, "max-new-tokens", 64, "longest answer")
 	f.IntVar(&cfg.Limit, "limit", 0, "stop after this many target tokens; 0 measures all")
+	fix.add(c)
 	weightsFlag(c, &cfg.Weights)
 	computeFlags(c, &precision, &cfg.NumericClass, &cfg.Threads)
 	outputFlag(c, &output)
 	cacheFlag(c, &cfg.Cache)
-	c.AddCommand(newCompare(std, eng))
+	c.AddCommand(newCompare(std, eng), newJudgePage(std, eng))
 	return c
+}
+
+func evalHelp() string {
+	return `Print the mean loss on data files, with the same template, packing and loss mask as in
+training. --exact-match also answers that many examples greedily. --metric scores
+answers from 0 to 100, with a confidence interval:
+
+` + metricHelp() + `
+
+Wrong answers are counted by kind. --review or --page opens them for correction, and
+writes the corrected rows as data for the next training.
+
+Scores match sacrebleu, rouge-score and SQuAD. MODEL is a Hugging Face folder, a GGUF
+file, OWNER/NAME on the hub, or an adapter. DATA may be a data set (a folder, or
+hub:OWNER/NAME), whose validation or test split is used.
+
+--task runs a task file of lm-eval on DATA, or on the files that the task names.`
 }
 
 // answersScored is how many examples are answered for metrics, if the user names no number.

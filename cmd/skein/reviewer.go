@@ -112,7 +112,7 @@ func (r *reviewer) show(row review.Row) {
 	}
 	b.WriteByte('\n')
 	for _, why := range row.Says {
-		fmt.Fprintf(&b, "   %s\n", visible(why))
+		fmt.Fprintf(&b, "   %s\n", strings.ReplaceAll(visible(why), "\n", "\n     "))
 	}
 	for i, f := range row.Fields {
 		text, rest := f.Text, ""

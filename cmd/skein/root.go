@@ -86,7 +86,7 @@ Exit status:
 		}
 		return usageError{fmt.Errorf("%s; see `%s --help`", plainly(err), c.CommandPath())}
 	})
-	group(root, "On this machine:", newAdvise(std), newInit(std, eng), newTrain(std, eng), newPlan(std, eng), newGenerate(std, eng), newEval(std, eng), endOnGPUFault(newServe(std, eng)), newExport(std, eng),
+	group(root, "On this machine:", newAdvise(std), newInit(std, eng), newTrain(std, eng), newPlan(std, eng), newGenerate(std, eng), newEval(std, eng), newSideBySide(std, eng), endOnGPUFault(newServe(std, eng)), newExport(std, eng),
 		newCheckpoints(std), newReport(std), newSweep(std),
 		newImport(std), newImportRecipe(std), newMerge(std, eng), newAdapters(std), newData(std, eng), newDoctor(std), newBench(std), newVersion(std), newMan(std))
 	group(root, "On a cluster, from any machine:", newSubmit(std), newJobs(std), newDescribe(std), newLogs(std), newWatch(std), newPage(std), newWait(std),

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skein-ml/skein/data"
+	"github.com/skein-ml/skein/jobspec"
 	"github.com/skein-ml/skein/worker/admit"
 )
 
@@ -37,6 +38,11 @@ func rowsOf(settings []string) (data.Spec, error) {
 	if err != nil {
 		return data.Spec{}, err
 	}
+	return rowsOfJob(job), nil
+}
+
+// rowsOfJob is that part of a job's data.Spec.
+func rowsOfJob(job *jobspec.Job) data.Spec {
 	all := admit.DataSpec(job, "")
-	return data.Spec{Columns: all.Columns, Roles: all.Roles, Template: all.Template, Encoding: all.Encoding, SampleBy: all.SampleBy}, nil
+	return data.Spec{Columns: all.Columns, Roles: all.Roles, Template: all.Template, Encoding: all.Encoding, SampleBy: all.SampleBy}
 }

@@ -25,7 +25,7 @@ func answerOf(spec *data.Spec, row []byte, fields []Field) int {
 		}
 		other := fields[i].Text + "x"
 		texts[i] = &other
-		tried, err := changed(row, texts)
+		tried, err := replaced(row, fields, texts)
 		texts[i] = nil
 		if err != nil {
 			return -1

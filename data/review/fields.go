@@ -14,7 +14,8 @@ type Field struct {
 	Text  string `json:"text"`
 	Fixed bool   `json:"fixed,omitempty"` // a number or a truth value, which is shown and stays
 
-	from, to int // its bytes in the row
+	from, to int  // its bytes in the row
+	scalar   bool // it is no string in the row, and stays none if its new text is JSON
 }
 
 // written is the name of the only field of a row that is no JSON.
@@ -32,8 +33,10 @@ func fieldsOf(row []byte) []Field {
 var errFields = errors.New("the row has other fields by now: look at it again")
 
 // changed is a row with other texts, one for each field; nil leaves a field as it is. All else keeps its bytes.
-func changed(row []byte, texts []*string) ([]byte, error) {
-	fields := fieldsOf(row)
+func changed(row []byte, texts []*string) ([]byte, error) { return replaced(row, fieldsOf(row), texts) }
+
+// replaced is changed for a row whose fields are known.
+func replaced(row []byte, fields []Field, texts []*string) ([]byte, error) {
 	if len(texts) != len(fields) {
 		return nil, errFields
 	}
@@ -45,7 +48,7 @@ func changed(row []byte, texts []*string) ([]byte, error) {
 		}
 		out.Write(row[at:f.from])
 		at = f.to
-		if f.Name == written {
+		if f.Name == written || f.scalar && json.Valid([]byte(*texts[i])) {
 			out.WriteString(*texts[i])
 			continue
 		}

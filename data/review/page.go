@@ -16,11 +16,13 @@ const requestMax = 32 << 20
 //
 //	GET  /api/review        Counts
 //	GET  /api/review/{at}   Row
+//	GET  /api/mistakes      [Listed]
 //	POST /api/review/{at}   {"choice":"edit","texts":[null,"Blue."]} → Counts
 //	POST /api/review/end    → Counts
 func (s *Session) Handler(end func()) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /api/review", func(w http.ResponseWriter, _ *http.Request) { reply(w, s.Counts(), nil) })
+	mux.HandleFunc("GET /api/mistakes", func(w http.ResponseWriter, _ *http.Request) { reply(w, s.Mistakes(), nil) })
 	mux.HandleFunc("GET /api/review/{at}", func(w http.ResponseWriter, r *http.Request) {
 		at, err := strconv.Atoi(r.PathValue("at"))
 		if err != nil {

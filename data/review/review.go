@@ -32,12 +32,32 @@ type Config struct {
 	Remarks map[int]Remark // about rows, by their number in the order of the data; these come first
 	Sample  int            // so many rows drawn at random, and no others; 0: all rows
 	Seed    uint64
+
+	// Corrections says that the data is held out, and Remarks are about a model's wrong answers to it. Only those rows are shown, and
+	// the result has only the rows that were kept or edited, each with its [data.Origin].
+	Corrections bool
 }
 
 // Remark is why a row should be looked at.
 type Remark struct {
 	Rank int // the lowest comes first
 	Says []string
+
+	Mistake Mistake // with Config.Corrections
+}
+
+// Mistake is a model's wrong answer to a row.
+type Mistake struct {
+	Kind     string `json:"kind"`
+	Question string `json:"question"`
+	Answer   string `json:"answer"`
+	Want     string `json:"want"`
+}
+
+// Listed is a row of the queue in the list of mistakes.
+type Listed struct {
+	Mistake
+	Choice Choice `json:"choice"`
 }
 
 // Limits of the rows that are looked at in one go. The next ones come when the review is begun again.
@@ -53,7 +73,7 @@ type Row struct {
 	Says   []string `json:"says,omitempty"` // why it should be looked at
 	Choice Choice   `json:"choice"`
 	Fields []Field  `json:"fields"` // as they are after an edit
-	Answer int      `json:"-"`      // the field with the answer, or else the last one that is read; −1: unknown
+	Answer int      `json:"answer"` // the field with the answer, or else the last one that is read; −1: unknown
 }
 
 // waiting is a row in the queue.
@@ -100,16 +120,15 @@ func logName(to string) string { return to + ".review" }
 
 // Begin reads the data and what was decided before.
 func Begin(ctx context.Context, cfg Config) (_ *Session, err error) {
+	if err := CheckResult(cfg.FS, cfg.To); err != nil {
+		return nil, err
+	}
 	sum, err := sumOf(cfg.FS, cfg.To)
 	if err != nil {
 		return nil, err
 	}
-	name := logName(cfg.To)
-	if _, err := cfg.FS.Stat(name); sum != "" && errors.Is(err, fs.ErrNotExist) {
-		return nil, taken(cfg.To)
-	}
 	s := &Session{cfg: cfg}
-	if s.log, err = openLog(cfg.FS, name); err != nil {
+	if s.log, err = openLog(cfg.FS, logName(cfg.To)); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -121,6 +140,15 @@ func Begin(ctx context.Context, cfg Config) (_ *Session, err error) {
 		return nil, taken(cfg.To)
 	}
 	return s, s.fill(ctx)
+}
+
+// CheckResult refuses the name of a result if a file has it that no review has written.
+func CheckResult(fsys vfs.FS, to string) error {
+	there, err := vfs.Exists(fsys, to)
+	if _, failed := fsys.Stat(logName(to)); there && errors.Is(failed, fs.ErrNotExist) {
+		return taken(to)
+	}
+	return err
 }
 
 func taken(to string) error {
@@ -138,6 +166,8 @@ func (s *Session) fill(ctx context.Context) error {
 		w := waiting{key: 1 << 62, n: n, id: id, file: e.File, line: e.Line}
 		if r, ok := s.cfg.Remarks[n]; ok {
 			w.key, w.says = uint64(r.Rank), r.Says
+		} else if s.cfg.Corrections {
+			return nil
 		}
 		if fault, ok := errors.AsType[*data.RowError](err); ok {
 			w.key, w.says = 0, []string{"it can not be read: " + fault.Err.Error()}
@@ -230,8 +260,39 @@ func (s *Session) Row(at int) (Row, error) {
 	w := s.rows[at]
 	d := s.log.decisions[w.id]
 	row := s.current(w)
-	fields := fieldsOf(row)
+	fields := s.fields(row)
 	return Row{File: w.file, Line: w.line, Says: w.says, Choice: d.choice, Fields: fields, Answer: answerOf(&s.cfg.Spec, row, fields)}, nil
+}
+
+// fields are those of a row. A number or a truth value that a template writes into the example can be edited like a text.
+func (s *Session) fields(row []byte) []Field {
+	fields := fieldsOf(row)
+	for i, f := range fields {
+		if f.Fixed && s.cfg.Spec.Templated(f.Name) {
+			fields[i].Fixed, fields[i].scalar = false, true
+		}
+	}
+	return fields
+}
+
+// Mistakes lists the queue of a review of corrections, in its order. An edited row has its new question and answer.
+func (s *Session) Mistakes() []Listed {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	list := make([]Listed, len(s.rows))
+	for i, w := range s.rows {
+		list[i] = Listed{s.cfg.Remarks[w.n].Mistake, s.log.decisions[w.id].choice}
+		if list[i].Choice != Edit {
+			continue
+		}
+		e, _ := s.cfg.Spec.Row(s.current(w)) // Decide has read it
+		if msgs, prompt, answer, ok := e.Question(); ok {
+			if list[i].Question, list[i].Want = prompt, answer; msgs != nil {
+				list[i].Question = msgs[len(msgs)-1].Content
+			}
+		}
+	}
+	return list
 }
 
 // current is a row as it is after an edit.
@@ -255,7 +316,7 @@ func (s *Session) Decide(at int, choice Choice, texts []*string) error {
 	switch choice {
 	case Open, Keep, Drop:
 	case Edit:
-		row, err := changed(s.current(w), texts)
+		row, err := replaced(s.current(w), s.fields(s.current(w)), texts)
 		if err != nil {
 			return err
 		}

@@ -25,7 +25,7 @@ type Written struct {
 	Standard bool `json:"standard,omitempty"` // the files have rows of different kinds, so all are written with the standard columns
 }
 
-// Write writes all rows but the dropped ones, as far as they are decided.
+// Write writes all rows but the dropped ones, as far as they are decided; of corrections, the kept and the edited ones.
 func (s *Session) Write(ctx context.Context) (w Written, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,10 +46,13 @@ func (s *Session) Write(ctx context.Context) (w Written, err error) {
 	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(f, sum), 1<<20)
 	met := 0
-	err = s.each(ctx, func(_ int, id identity, raw []byte, _ data.Example, _ error) error {
-		d := s.log.decisions[id]
+	err = s.each(ctx, func(_ int, id identity, raw []byte, e data.Example, _ error) error {
+		d, original := s.log.decisions[id], raw
 		switch d.choice {
 		case Open:
+			if s.cfg.Corrections {
+				return nil
+			}
 			w.Open++
 		case Drop:
 			met++
@@ -68,6 +71,9 @@ func (s *Session) Write(ctx context.Context) (w Written, err error) {
 		}
 		if w.Rows++; w.Standard {
 			raw = s.cfg.Spec.Standard(raw)
+		}
+		if s.cfg.Corrections {
+			raw = data.WithOrigin(raw, data.Origin(original, e.File, e.Line))
 		}
 		_, err := out.Write(oneLine(raw))
 		return errors.Join(err, out.WriteByte('\n'))

@@ -30,35 +30,32 @@ const chanceMax = 0.05
 
 // Paired compares the counts of two models' answers to the same questions, in the same order.
 func Paired(m metric.Metric, one, other [][]float64) Difference {
-	d := Difference{By: m.Of(one, nil) - m.Of(other, nil), Verdict: Unclear}
+	d := Difference{By: m.Of(one, nil) - m.Of(other, nil)}
 	d.Within = middle(sample(len(one), func(drawn []int) float64 { return m.Of(one, drawn) - m.Of(other, drawn) }))
-	if _, ok := rightOnes(append(append([][]float64{}, one...), other...)); ok {
-		d.Chance = mcnemar(one, other)
+	if won, lost, ok := Tally(one, other); ok {
+		d.Chance = signTest(won, lost)
 	} else {
 		d.Chance = swapped(m, one, other, math.Abs(d.By))
 	}
-	switch {
-	case d.Chance >= chanceMax:
-	case d.By > 0:
-		d.Verdict = Better
-	case d.By < 0:
-		d.Verdict = Worse
-	}
+	d.decide()
 	return d
 }
 
-// mcnemar looks only at the questions that one model answers rightly and the other one wrongly. Between equally good
-// models each of them is decided by a fair coin.
-func mcnemar(one, other [][]float64) float64 {
-	won, lost := 0, 0
-	for i := range one {
-		switch {
-		case one[i][0] > other[i][0]:
-			won++
-		case one[i][0] < other[i][0]:
-			lost++
-		}
+// decide sets the verdict.
+func (d *Difference) decide() {
+	switch {
+	case d.Chance >= chanceMax || d.By == 0:
+		d.Verdict = Unclear
+	case d.By > 0:
+		d.Verdict = Better
+	default:
+		d.Verdict = Worse
 	}
+}
+
+// signTest, which for right and wrong answers is McNemar's exact test, looks only at the questions that one model wins or
+// loses. Between equally good models each of them is decided by a fair coin.
+func signTest(won, lost int) float64 {
 	n, few := won+lost, min(won, lost)
 	chance := 0.0
 	for k := range few + 1 {

@@ -38,6 +38,7 @@ const policy = `
 	NONE < data/source
 	data/source, tokenizer/chat, shard < data
 	data < data/stream, data/check, data/review
+	data/check < data/version
 
 	# Compute. A device knows no model, a model knows one device: the interface.
 	device < device/cpu, device/devicetest
@@ -54,7 +55,8 @@ const policy = `
 	data, tokenizer/chat, eval/engine < eval
 	NONE < eval/metric, eval/skills, eval/judge
 	eval/metric, tokenizer/jinja < eval/task
-	eval/metric < eval/compare
+	eval/metric < eval/compare, eval/mistake
+	eval/compare, eval/judge, data < eval/panel
 
 	# A sweep decides from numbers alone.
 	jobspec, eval/compare < sweep
@@ -72,7 +74,7 @@ const policy = `
 	worker/pretrained, eval < worker/replay
 	worker/trainer, worker/replay, data/check < worker/admit
 	worker/admit < worker/publish, worker/forecast
-	worker/admit, worker/measure, eval/compare, eval/skills, eval/task, eval/judge < worker/inference
+	worker/admit, worker/measure, eval/compare, eval/mistake, eval/skills, eval/task, eval/judge < worker/inference
 	worker/publish, worker/inference, sweep < worker
 	worker/publish < serve/finetuning
 	worker/inference, serve/finetuning < serve
@@ -116,7 +118,7 @@ const policy = `
 	worker/trainer, device/cpu < bench
 
 	# Binaries and tools see everything; nothing sees them.
-	advise, bench, sim, worker, worker/forecast, serve, data/check, data/review, coordinator, client, fleet, web, report, device/cpu, device/cuda, device/opaque, k8s/operator, k8s/access/accesstest < cmd, examples, scripts
+	advise, bench, sim, worker, worker/forecast, serve, data/check, data/review, data/version, eval/panel, coordinator, client, fleet, web, report, device/cpu, device/cuda, device/opaque, k8s/operator, k8s/access/accesstest < cmd, examples, scripts
 `
 
 func TestImportsFollowPolicy(t *testing.T) {

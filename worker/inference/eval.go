@@ -14,6 +14,7 @@ import (
 	"github.com/skein-ml/skein/device"
 	"github.com/skein-ml/skein/eval"
 	"github.com/skein-ml/skein/eval/metric"
+	"github.com/skein-ml/skein/eval/mistake"
 	"github.com/skein-ml/skein/internal/console"
 	"github.com/skein-ml/skein/internal/sheet"
 	"github.com/skein-ml/skein/internal/vfs"
@@ -39,6 +40,8 @@ type EvalConfig struct {
 	By             string   // a column whose values, or "file", are parts of the data that are scored by themselves, too; "": none
 	Save           string   // a CSV file for the answers with their scores; "": none
 	Tasks          []string // files of lm-eval's tasks, which then say what is asked; Answers 0 asks all
+
+	Mistakes func(Mistakes) // is told the wrong answers; nil: nobody reviews them
 }
 
 // evalRows is how many sequences one forward takes outside a job: enough to keep
@@ -58,6 +61,8 @@ type evaluation struct {
 	m          *opened
 	spec       data.Spec
 	evaluation measure.Evaluation
+	answers    []mistake.Answer // those of evaluation, with how they ended
+	known      bool             // the model was trained on a file of the data
 }
 
 // Eval measures a model on held-out data.
@@ -81,10 +86,11 @@ func Eval(ctx context.Context, env admit.Env, c EvalConfig) error {
 	if err != nil {
 		return err
 	}
-	if known := trainedOn(env.FS, c.Model, m.base.Model, files); known != "" {
+	known := trainedOn(env.FS, c.Model, m.base.Model, files)
+	if known != "" {
 		env.Note("the model was trained on %s, so its scores there show what it has memorized; evaluate it on rows that it has not seen", known)
 	}
-	x := &evaluation{EvalConfig: c, env: env, m: m}
+	x := &evaluation{EvalConfig: c, env: env, m: m, known: known != ""}
 	if x.spec, err = specFor(env, c.Rows, files, m.base); err != nil {
 		return err
 	}
@@ -158,6 +164,7 @@ func (x *evaluation) score(ctx context.Context, ev *console.Evaluated) ([]consol
 	if err != nil {
 		return nil, err
 	}
+	x.noteLeak(ctx, items)
 	var written, weighed []metric.Metric
 	for _, m := range x.Metrics {
 		if m.Count == nil && m.For == nil {
@@ -181,13 +188,13 @@ func (x *evaluation) score(ctx context.Context, ev *console.Evaluated) ([]consol
 func (x *evaluation) ask(ctx context.Context, qs []Question) (answered []int, err error) {
 	done, end := x.env.Working("answering " + console.Plural(len(qs), "question"))
 	defer end()
-	texts := make([]string, len(qs))
-	err = x.m.AnswerAll(ctx, qs, x.MaxNewTokens, func(i int, text string) {
-		texts[i], answered = text, append(answered, i)
+	texts, answers := make([]string, len(qs)), make([]mistake.Answer, len(qs))
+	err = x.m.answerEach(ctx, qs, x.MaxNewTokens, func(i int, a mistake.Answer) {
+		texts[i], answers[i], answered = a.Text, a, append(answered, i)
 		done(int64(len(answered)), int64(len(qs)))
 	})
 	slices.Sort(answered)
-	x.evaluation.Answers = those(texts, answered)
+	x.evaluation.Answers, x.answers = those(texts, answered), those(answers, answered)
 	return answered, err
 }
 
@@ -244,6 +251,7 @@ func (x *evaluation) answer(ctx context.Context, metrics []metric.Metric, items 
 			events = append(events, confused(m, x.evaluation.Answers, qs)...)
 		}
 	}
+	events = append(events, x.mistakes(metrics, of)...)
 	if stopped != nil { // a file of all answers that is there stays
 		return events, stopped
 	}

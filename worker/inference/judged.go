@@ -20,17 +20,17 @@ var preferred = metric.Share("preferred", "answers that the judge prefers")
 // verdictBytesMax is the most that a kept verdict has.
 const verdictBytesMax = 16
 
-// remember keeps the verdicts of a judge beside prepared data.
-func (x *comparison) remember(j *judge.Judge) error {
-	dir := filepath.Join(x.env.CacheDir, "verdicts")
+// Remember keeps the verdicts of a judge beside prepared data.
+func Remember(fsys vfs.FS, cacheDir string, j *judge.Judge) error {
+	dir := filepath.Join(cacheDir, "verdicts")
 	j.Known = func(name string) (string, bool) {
-		b, err := vfs.ReadFile(x.env.FS, filepath.Join(dir, name), verdictBytesMax)
+		b, err := vfs.ReadFile(fsys, filepath.Join(dir, name), verdictBytesMax)
 		return string(b), err == nil
 	}
 	j.Keep = func(name, verdict string) error {
-		return vfs.ReplaceFile(x.env.FS, filepath.Join(dir, name), []byte(verdict))
+		return vfs.ReplaceFile(fsys, filepath.Join(dir, name), []byte(verdict))
 	}
-	return x.env.FS.MkdirAll(dir)
+	return fsys.MkdirAll(dir)
 }
 
 // ask has a judge compare the answers of the tuned model with those of its rivals.
@@ -39,7 +39,7 @@ func (x *comparison) ask(ctx context.Context, tuned *contestant, rivals []*conte
 	if j == nil {
 		return nil
 	}
-	if err := x.remember(j); err != nil {
+	if err := Remember(x.env.FS, x.env.CacheDir, j); err != nil {
 		return err
 	}
 	pairs := make([][]judge.Pair, len(rivals))

@@ -21,6 +21,7 @@ import (
 type item struct {
 	Question // without IDs: the row is a text
 	row      data.Example
+	number   int      // of the row among all, from 0
 	part     string   // of the data; "": it is not parted
 	choices  []string // of the row; nil: it names none
 }
@@ -30,12 +31,13 @@ const byFile = "file"
 
 // items are the first n rows of the data, or of each of its parts.
 func (x *evaluation) items(ctx context.Context, n int) (list []item, err error) {
-	counts, columns := map[string]int{}, map[string]bool{}
+	counts, columns, rows := map[string]int{}, map[string]bool{}, 0
 	failed := data.Rows(ctx, x.env.FS, x.spec, func(raw []byte, e data.Example, rowErr error) bool {
 		if err = rowErr; err != nil {
 			return false
 		}
-		it := item{row: e}
+		it := item{row: e, number: rows}
+		rows++
 		if it.part, err = x.partOf(raw, e, columns); err != nil {
 			return false
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skein-ml/skein/data"
 	"github.com/skein-ml/skein/eval/engine"
+	"github.com/skein-ml/skein/eval/mistake"
 	"github.com/skein-ml/skein/internal/console"
 	"github.com/skein-ml/skein/internal/vfs"
 	"github.com/skein-ml/skein/worker/measure"
@@ -142,25 +143,18 @@ const batchMax = 16
 // AnswerAll answers questions, several at once. Each answer is passed to over, with the number of its question, as soon as it
 // is whole.
 func (m Model) AnswerAll(ctx context.Context, qs []Question, tokensMax int, over func(i int, text string)) error {
-	for from := 0; from < len(qs); {
-		n, err := m.some(ctx, qs[from:], tokensMax, func(i int, text string) { over(from+i, text) })
-		if err != nil {
-			return err
-		}
-		from += n
-	}
-	return nil
+	return m.answerEach(ctx, qs, tokensMax, func(i int, a mistake.Answer) { over(i, a.Text) })
 }
 
 // some answers the first n of the questions at once, as many as the caches of one sequence have room for: so they take no
 // more memory than a single one that fills it.
-func (m Model) some(ctx context.Context, qs []Question, tokensMax int, over func(i int, text string)) (n int, err error) {
+func (m Model) some(ctx context.Context, qs []Question, tokensMax int, over func(i int, answer []int32)) (n int, err error) {
 	var requests []engine.Request
 	var at []int // place of each prompt among the questions
 	for room := m.SeqLen; n < len(qs) && len(requests) < batchMax; n++ {
 		ids := qs[n].IDs
 		if len(ids) >= m.SeqLen {
-			over(n, "")
+			over(n, nil)
 			continue
 		}
 		if room -= min(len(ids)+tokensMax, m.SeqLen); room < 0 && len(requests) > 0 {
@@ -176,7 +170,7 @@ func (m Model) some(ctx context.Context, qs []Question, tokensMax int, over func
 		return n, err
 	}
 	defer e.Close()
-	return n, e.Generate(ctx, requests, func(i int, answer []int32) { over(at[i], m.text(answer)) })
+	return n, e.Generate(ctx, requests, func(i int, answer []int32) { over(at[i], answer) })
 }
 
 // greedy says how answers are chosen.

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/skein-ml/skein/checkpoint"
 	"github.com/skein-ml/skein/data"
@@ -21,9 +20,13 @@ const storesName = "checkpoints"
 // trainedOn is the first of the files on which the job that made a model has trained it; "" if there is none, or if no
 // lineage beside the model or in the working folder tells. w is the opened model.
 func trainedOn(fsys vfs.FS, model string, w weights.Model, files []string) string {
+	o := originOf(fsys, model, w)
+	if o == nil {
+		return ""
+	}
 	var known []string
-	for _, p := range trainingData(fsys, model, w) {
-		found, _ := data.Training(fsys, []string{p}) // of what is gone nothing can be told
+	for _, p := range o.Job.Data.Train {
+		found, _ := data.Training(fsys, []string{o.Job.Path(p)}) // of what is gone nothing can be told
 		known = append(known, found...)
 	}
 	for _, file := range files {
@@ -37,38 +40,6 @@ func trainedOn(fsys vfs.FS, model string, w weights.Model, files []string) strin
 		}
 	}
 	return ""
-}
-
-// trainingData are the paths and globs of data.train of the job whose result is in the model's folder. Of several
-// such jobs, it is the one that ended last.
-func trainingData(fsys vfs.FS, model string, w weights.Model) (patterns []string) {
-	var newest time.Time
-	for _, stores := range []string{filepath.Join(filepath.Dir(filepath.Clean(model)), storesName), storesName} {
-		for _, store := range lineagesBelow(fsys, stores, 2) {
-			path := filepath.Join(store, checkpoint.LineageName)
-			info, err := fsys.Stat(path)
-			if err != nil || info.ModTime().Before(newest) {
-				continue
-			}
-			l, err := checkpoint.ReadLineage(fsys, path)
-			if err != nil {
-				continue
-			}
-			spec, err := jobspec.ParseResolved(l.Spec)
-			if err != nil {
-				continue
-			}
-			job := spec.Job.In(folderOf(store, spec.Job.Checkpoint.Store))
-			if !same(fsys, job.Path(job.Output.Export), model) || replaced(fsys, store, l, &job.Output, w) {
-				continue
-			}
-			newest, patterns = info.ModTime(), nil
-			for _, p := range job.Data.Train {
-				patterns = append(patterns, job.Path(p))
-			}
-		}
-	}
-	return patterns
 }
 
 // replaced tells whether the model in the folder of a job's result has other weights than the job has exported. It compares

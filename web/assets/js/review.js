@@ -1,5 +1,6 @@
 // Rows of training data one by one: keep, drop, edit.
 import { byId, el, say } from './dom.js';
+import { act, button } from './actions.js';
 import { ask, tell } from './api.js';
 import { count } from './format.js';
 import { forPage, themed } from './theme.js';
@@ -7,7 +8,7 @@ import { forPage, themed } from './theme.js';
 /**
  * @typedef {{data: number, queue: number, next: number, kept: number, dropped: number, edited: number}} Counts
  * @typedef {{name: string, text: string, fixed?: boolean}} Field
- * @typedef {{file: string, line: number, says?: string[], choice: string, fields: Field[]}} Row
+ * @typedef {{file: string, line: number, says?: string[], choice: string, fields: Field[], answer: number}} Row
  */
 
 const main = byId('main');
@@ -18,23 +19,13 @@ let at = 0;
 let row = null;
 /** The texts under edit, one for each field. @type {(HTMLTextAreaElement|null)[]|null} */
 let texts = null;
-let busy = false;
+
+/** The row that the list of mistakes has opened for editing, as #12; null: rows are gone through one by one. */
+const opened = /^#\d+$/.test(location.hash) ? Number(location.hash.slice(1)) : null;
+/** Ends an edit: back to that list, or to the row. */
+const leave = () => (opened === null ? draw(false) : location.assign('/#' + at));
 
 const words = /** @type {Record<string, string>} */ ({ keep: 'kept', drop: 'dropped', edit: 'edited' });
-
-/** Does one thing after the other, and says what went wrong. @param {() => Promise<void>} what */
-async function act(what) {
-  if (busy) return;
-  busy = true;
-  try {
-    await what();
-    byId('fault').hidden = true;
-  } catch (e) {
-    say(byId('fault'), /** @type {Error} */ (e).message);
-    byId('fault').hidden = false;
-  }
-  busy = false;
-}
 
 /** @param {number} to */
 async function show(to) {
@@ -43,9 +34,6 @@ async function show(to) {
   draw(false);
   scrollTo(0, 0);
 }
-
-/** @param {string} name @param {string} key @param {() => void} click @param {object} [props] */
-const button = (name, key, click, props = {}) => el('button', { type: 'button', title: key, 'aria-keyshortcuts': key, onclick: click, ...props }, name);
 
 /** @param {boolean} editing */
 function draw(editing) {
@@ -58,14 +46,14 @@ function draw(editing) {
     el('div', { class: 'head' },
       el('div', {}, el('h1', {}, `${count(at + 1)} of ${count(counts.queue)}`), el('small', {}, `${row.file}:${row.line}`), row.choice ? el('span', { class: 'chip' }, words[row.choice]) : null),
       el('div', { class: 'controls' }, ...(editing
-        ? [button('Back', 'Escape', () => draw(false)), button('Save', 'Control+Enter', save, { class: 'strong' })]
+        ? [button('Back', 'Escape', leave), button('Save', 'Control+Enter', save, { class: 'strong' })]
         : [button('←', 'ArrowLeft', () => act(() => show(at - 1)), { 'aria-label': 'The row before' }), button('→', 'ArrowRight', () => act(() => show(at + 1)), { 'aria-label': 'The next row' }),
           button('Keep', 'k', () => choose('keep'), pressed('keep')), button('Drop', 'd', () => choose('drop'), pressed('drop')),
           button('Edit', 'e', () => draw(true), pressed('edit')), button('Finish', 'f', finish)]))),
     ...(row.says ?? []).map((s) => el('p', { class: 'why' }, s)),
     el('dl', { class: 'fields' }, ...fields),
     el('p', { class: 'note' }, editing ? 'Ctrl+Enter saves, Esc goes back.' : 'Keys: k keep, d drop, e edit, u undo, ← → rows, f finish, t colours.'));
-  if (editing) texts?.findLast((t) => t)?.focus();
+  if (editing) (texts?.[row.answer] ?? texts?.findLast((t) => t))?.focus();
   document.title = `${at + 1} of ${counts.queue} · Skein`;
 }
 
@@ -80,6 +68,7 @@ function area(f) {
 /** @param {string} choice @param {(string|null)[]} [edited] */
 const choose = (choice, edited) => act(async () => {
   counts = await tell('review/' + at, { choice, texts: edited });
+  if (opened !== null) return location.assign('/#' + Math.min(at + 1, counts.queue - 1));
   await show(choice && at + 1 === counts.queue && counts.next < counts.queue ? counts.next : at + (choice ? 1 : 0));
 });
 
@@ -95,7 +84,7 @@ const finish = () => act(async () => {
 document.addEventListener('keydown', (e) => {
   if (!row) return;
   if (texts) {
-    if (e.key === 'Escape') draw(false);
+    if (e.key === 'Escape') leave();
     else if (e.key === 'Enter' && (e.ctrlKey || e.metaKey)) save();
     return;
   }
@@ -113,5 +102,6 @@ document.addEventListener('keydown', (e) => {
 themed();
 act(async () => {
   counts = await ask('review');
-  await show(counts.next);
+  await show(opened ?? counts.next);
+  if (opened !== null) draw(true);
 });
