@@ -20,6 +20,7 @@ type Batch struct {
 type inputs struct {
 	ids, targets, pos, cu device.Tensor // [1, N] I32; cu [1, N+1]
 	order, starts         device.Tensor // [1, N], [1, slots+1] I32: tokens by slot of the sparse gradient
+	cuChunks              device.Tensor // like cu, in a model whose attention has chunks
 	hostPos               []int32
 	hostIDs               []int32       // with a prefix: the ids without those of virtual tokens
 	virtual               []virtualRows // with a prefix: where these are
@@ -37,6 +38,9 @@ func (m *Model) newInputs(l *lane) error {
 		{&in.ids, device.I32, 1, n}, {&in.targets, device.I32, 1, n},
 		{&in.pos, device.I32, 1, n}, {&in.cu, device.I32, 1, n + 1},
 	}
+	if m.hasChunks() {
+		specs = append(specs, tensorSpec{&in.cuChunks, device.I32, 1, n + 1})
+	}
 	if !m.opt.ForwardOnly {
 		specs = append(specs, tensorSpec{&in.order, device.I32, 1, n}, tensorSpec{&in.starts, device.I32, 1, m.opt.SlotsMax + 1})
 	}
@@ -51,7 +55,7 @@ func (m *Model) newInputs(l *lane) error {
 type batchView struct {
 	n                 int
 	ids, targets, pos device.Tensor
-	docs              device.Docs
+	docs, chunks      device.Docs   // see [Model.docsOf]
 	states            []device.Buf  // in a decoder of a recurrent model: the state of each document; else nil
 	virtual           []virtualRows // where a prefix has its keys and values
 }
@@ -85,6 +89,9 @@ func (m *Model) upload(s device.Stream, at int, b Batch) {
 		n:   n,
 		ids: in.ids.ColRange(0, n), targets: in.targets.ColRange(0, n), pos: in.pos.ColRange(0, n),
 		docs: device.Docs{Cu: in.cu.ColRange(0, len(b.CuDocs)), Host: b.CuDocs}, virtual: in.virtual,
+	}
+	if m.hasChunks() {
+		m.now.view.chunks = m.uploadChunks(s, m.now.view.docs)
 	}
 }
 

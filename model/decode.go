@@ -188,7 +188,7 @@ func (d *Decoder) through(s device.Stream, list []*KVCache, decode bool, hooks H
 		paged.Offset = list[0].pool.offsets[i]
 		m.layerForwardWith(s, b, i, a, residual{in: m.input(i, b.n), out: m.input(i+1, b.n)},
 			func(o, q, k, v device.Tensor) {
-				m.dev.AttentionPaged(s, o, a.lse, q, k, v, paged, m.attnShape(i), d.ws)
+				m.dev.AttentionPaged(s, o, a.lse, q, k, v, m.pagedOf(paged, i), m.attnShape(i), d.ws)
 			})
 	}
 	for i, c := range list {

@@ -12,6 +12,9 @@ func (m *Model) attentionSpecs(l config.Layer, x *layerActs) []tensorSpec {
 	if l.Latent.Enabled() {
 		return append(list, m.latentSpecs(l, &x.latent)...)
 	}
+	if m.cfg.UnitHeads {
+		return append(list, m.unitSpecs(l, x)...)
+	}
 	if sq, sk := m.qkStats(l); sq > 0 {
 		list = append(list, tensorSpec{&x.qk, m.opt.DType, n, l.QueryCols() + l.KeyCols()},
 			tensorSpec{&x.statsQ, device.F32, n * sq, 1}, tensorSpec{&x.statsK, device.F32, n * sk, 1})
@@ -23,6 +26,9 @@ func (m *Model) attentionSpecs(l config.Layer, x *layerActs) []tensorSpec {
 func (m *Model) attentionScratchSpecs(l config.Layer, x *scratch) []tensorSpec {
 	if l.Latent.Enabled() {
 		return m.latentScratchSpecs(l, &x.latent)
+	}
+	if m.cfg.UnitHeads && !m.opt.ForwardOnly {
+		return []tensorSpec{{&x.dqk, m.opt.DType, m.rows(), l.QueryCols() + l.KeyCols()}}
 	}
 	if m.opt.ForwardOnly || m.cfg.QKNorm == config.NoNorm || l.Mixer != config.Attention {
 		return nil
@@ -37,7 +43,7 @@ func (m *Model) attentionNeed(l config.Layer, sh device.Shape) int64 {
 	if m.opt.ForwardOnly {
 		return need
 	}
-	if m.cfg.QKNorm != config.NoNorm {
+	if m.cfg.QKNorm != config.NoNorm || m.cfg.UnitHeads {
 		need = max(need, m.dev.Need(device.OpNormGrad, sh))
 	}
 	return max(need, m.dev.Need(device.OpAttentionGrad, sh), m.latentNeed(l, sh))
@@ -47,6 +53,10 @@ func (m *Model) attentionNeed(l config.Layer, sh device.Shape) int64 {
 func (m *Model) attentionBackward(s device.Stream, b batchView, i int, a layerActs, x scratch, g *layerGrads) {
 	if m.layers[i].Latent.Enabled() {
 		m.latentBackward(s, b, i, a, x, g)
+		return
+	}
+	if m.hasChunks() {
+		m.chunkedBackward(s, b, i, a, x, g)
 		return
 	}
 	q, k, v := m.attended(i, a)
@@ -81,6 +91,9 @@ func (m *Model) attended(i int, a layerActs) (q, k, v device.Tensor) {
 // heads makes the queries and keys for attention from the product q | k | v. They are normed if the family has norms
 // on them, and rotated by their positions, in the family's order.
 func (m *Model) heads(s device.Stream, b batchView, i int, a layerActs) (q, k, v device.Tensor) {
+	if m.hasChunks() {
+		return m.chunkedHeads(s, b, i, a)
+	}
 	q, k, v = m.attended(i, a)
 	if m.cfg.QKNorm != config.NoNorm {
 		w, eps := &m.weights.layers[i], m.cfg.NormEps

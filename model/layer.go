@@ -17,7 +17,7 @@ type residual struct{ in, out device.Tensor }
 // Where attention and MLP are parallel, the MLP reads norm(in). A layer may have another mixer than attention, or lack either half.
 func (m *Model) layerForward(s device.Stream, b batchView, i int, a layerActs, r residual) {
 	m.layerForwardWith(s, b, i, a, r, func(o, q, k, v device.Tensor) {
-		m.dev.Attention(s, o, a.lse, q, k, v, b.docs, m.attnShape(i), m.ws)
+		m.dev.Attention(s, o, a.lse, q, k, v, m.docsOf(b, i), m.attnShape(i), m.ws)
 		if m.afterAttention != nil {
 			m.afterAttention(i, k, v)
 		}

@@ -102,6 +102,7 @@ type Model struct {
 	ropes        []device.Tensor // [positions, rotated elements] F32, cos then sin; a second table is for layers with a window if they rotate differently
 	ones         device.Tensor   // [1, widest norm] F32, for norms that add 1 to their weight
 
+	chunks             chunkConstants
 	latentRows         latentRows
 	noBias, noBiasGrad device.Tensor // [1, C] for LayerNorms without a bias
 	unusedNorms        device.Tensor // [2, widest norm] where frozen norms write their gradients, if there are any
@@ -142,7 +143,7 @@ func New(dev device.Device, cfg config.Config, opt Options) (_ *Model, err error
 			m.Close()
 		}
 	}()
-	for _, build := range []func() error{m.choose, m.newWeights, m.newQuantized, m.newDropout, m.newAdapters, m.newScratch, m.newWorkspace, m.newRopes, m.newLatentRows, func() error { return m.SetLanes(1) }} {
+	for _, build := range []func() error{m.choose, m.newWeights, m.newQuantized, m.newDropout, m.newAdapters, m.newScratch, m.newWorkspace, m.newRopes, m.newLatentRows, m.newChunks, func() error { return m.SetLanes(1) }} {
 		if err := build(); err != nil {
 			return nil, fmt.Errorf("model: %w", err)
 		}

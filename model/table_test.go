@@ -37,6 +37,8 @@ var published = [][2]string{
 	{"phi3", "Phi-3 and Phi-3.5 (mini, medium), Phi-4 and Phi-4-mini"},
 	{"qwen3_moe", "Qwen3-30B-A3B, Qwen3-235B-A22B, Qwen3-Coder-30B-A3B"},
 	{"glm4_moe", "GLM-4.5, GLM-4.5-Air, GLM-4.6, GLM-4.7"},
+	{"llama4", "Llama 4 Scout and Maverick"},
+	{"llama4_text", "their text part by itself"},
 	{"glm4_moe_lite", "GLM-4.7-Flash"},
 	{"deepseek_v3", "DeepSeek V3, V3.1 and R1; Moonlight"},
 	{"deepseek_v2", "DeepSeek V2, V2-Lite and Coder-V2"},

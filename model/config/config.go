@@ -8,6 +8,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -54,6 +55,7 @@ type Config struct {
 
 	Features
 	Latent Latent
+	Chunks Chunks
 
 	NormEps   float32 // ε of every norm
 	RopeTheta float64 // base of the rotary frequencies; 0 without them
@@ -159,7 +161,7 @@ func (c Config) Validate() error {
 	if !(c.InitStd > 0) || c.InitStd > 1 {
 		return fmt.Errorf("initializer_range is %g; it must lie between 0 and 1", c.InitStd)
 	}
-	if err := c.validateLatent(); err != nil {
+	if err := cmp.Or(c.validateLatent(), c.validateChunks()); err != nil {
 		return err
 	}
 	if err := c.validateRope(); err != nil {

@@ -132,7 +132,7 @@ var families = map[string]family{
 		constant: map[string]string{"attention_dropout": "0.0", "decoder_sparse_step": "1", "output_router_logits": "false"},
 	},
 	"qwen2_moe": qwen2MoE, "glm4_moe": glm4MoE, "ernie4_5_moe": ernieMoE, "hunyuan_v1_moe": hunyuanMoE, "granitemoe": graniteMoE,
-	"deepseek_v2": deepseekV2, "deepseek_v3": deepseekV3, "glm4_moe_lite": glm4MoELite,
+	llama4Family: llama4Text, "deepseek_v2": deepseekV2, "deepseek_v3": deepseekV3, "glm4_moe_lite": glm4MoELite,
 	"mixtral": {
 		architecture: "MixtralForCausalLM", windows: allWindows, keys: []key{experts, tokenExperts},
 		names: llamaNames.renamed(modules{Router: "block_sparse_moe.gate", ExpertInner: "block_sparse_moe.experts.%d.w1",

@@ -12,6 +12,7 @@ type Features struct {
 	NormPlusOne bool // the norm multiplies by 1 + its weight
 	NormExact   bool // a norm's result is rounded once, after the product with the weight; else before that product too
 	QKNorm      Span // which part of queries and keys is normed together
+	UnitHeads   bool // in layers that rotate, each head of queries and keys is normed after that, without a weight
 	QKNormLast  bool // that norm comes after the rotation; else before it
 
 	OutputGate OutputGate // on the result of attention

@@ -39,6 +39,7 @@ var composites = map[string]composite{
 		architecture: "Mistral3ForConditionalGeneration", text: map[string]string{"": "mistral", "mistral": "mistral", "ministral3": "ministral3"}, tied: true,
 		defaults: `{"num_attention_heads": 32, "hidden_size": 4096, "intermediate_size": 14336}`,
 	},
+	"llama4": llama4,
 	"qwen2_5_vl": {
 		architecture: "Qwen2_5_VLForConditionalGeneration", text: map[string]string{"": "qwen2", "qwen2_5_vl": "qwen2", "qwen2_5_vl_text": "qwen2"}, anyTied: true, flat: true,
 		defaults: `{"vocab_size": 152064, "hidden_size": 8192, "intermediate_size": 29568, "num_hidden_layers": 80, "num_attention_heads": 64,
@@ -223,6 +224,9 @@ func TextName(name string) string {
 
 // ModuleName returns the name that a tensor or module of the text part has in the whole model, as transformers loads it.
 func (c Config) ModuleName(name string) string {
+	if c.Multimodal.Type == "llama4" { // it still has the whole language model as one module
+		return LegacyHead + name
+	}
 	if rest, ok := strings.CutPrefix(name, "model."); ok && c.Multimodal.Type != "" {
 		return LanguageTrunk + rest
 	}
@@ -233,7 +237,7 @@ func (c Config) ModuleName(name string) string {
 // encoder, its projector, or the layers for multi-token prediction.
 func OutsideText(name string) bool {
 	part, _, _ := strings.Cut(strings.TrimPrefix(name, "model."), ".")
-	return slices.Contains([]string{"vision_tower", "multi_modal_projector", "visual", "mtp"}, part)
+	return slices.Contains([]string{"vision_tower", "vision_model", "multi_modal_projector", "visual", "mtp"}, part)
 }
 
 func mustJSON(v any) json.RawMessage {

@@ -67,6 +67,7 @@ func resolve(o *object) (Config, error) {
 	c.readMixers(o)
 	c.readExperts(o)
 	c.readTokens(o)
+	c.readChunks(o)
 	c.readUnrotated(o)
 	c.readWindow(o)
 	c.rotateWindows(o)

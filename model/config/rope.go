@@ -23,8 +23,8 @@ func (r RopeScaling) validate() error {
 	if !(r.Factor >= 1) || r.Factor > 1<<20 {
 		return fmt.Errorf("rope factor is %g; rope_type %s needs a number from 1 to %d", r.Factor, r.Kind, 1<<20)
 	}
-	if r.Kind == "llama3" && (!(r.LowFreqFactor > 0) || !(r.HighFreqFactor > r.LowFreqFactor) || math.IsInf(r.HighFreqFactor, 0)) {
-		return fmt.Errorf("rope low_freq_factor (%g) must be above 0 and high_freq_factor (%g) greater still",
+	if r.Kind == "llama3" && (!(r.LowFreqFactor > 0) || !(r.HighFreqFactor >= r.LowFreqFactor) || math.IsInf(r.HighFreqFactor, 0)) {
+		return fmt.Errorf("rope low_freq_factor (%g) must be above 0 and high_freq_factor (%g) not smaller",
 			r.LowFreqFactor, r.HighFreqFactor)
 	}
 	if (r.Kind == "llama3" || r.Kind == "yarn" || r.Kind == "longrope") && (r.OriginalMaxPositions < 1 || r.OriginalMaxPositions > positionsMax) {
@@ -129,7 +129,7 @@ func (r RopeScaling) llama3(freq float32) float32 {
 	switch {
 	case wavelength > float32(original/r.LowFreqFactor):
 		return freq / float32(r.Factor)
-	case wavelength < float32(original/r.HighFreqFactor):
+	case wavelength < float32(original/r.HighFreqFactor), high == 0: // Llama 4 Scout has nothing between the two
 		return freq
 	}
 	turns := float32(original) / wavelength

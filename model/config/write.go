@@ -49,6 +49,7 @@ func (c Config) JSON(dtype string) ([]byte, error) {
 	}
 	c.writeKeys(&w, fam.keys)
 	c.writeExperts(&w)
+	c.writeChunks(&w)
 	c.writeWindow(&w)
 	c.writeMixers(&w)
 	c.writeRope(&w)

@@ -3,6 +3,7 @@ package gguf
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/skein-ml/skein/model/config"
 )
@@ -52,6 +53,7 @@ var archs = map[string]arch{
 	"ernie4_5-moe":  {family: "ernie4_5_moe", read: (*File).readShared},
 	"hunyuan-moe":   {family: "hunyuan_v1_moe", read: (*File).readShared},
 	"glm4moe":       {family: "glm4_moe", partial: true, names: normAfterAttention, read: (*File).readGLMExperts},
+	"llama4":        {family: "llama4_text", full: 4, read: (*File).readLlama4},
 	"deepseek2":     {family: "deepseek_v3", names: latentNames, read: (*File).readDeepSeek},
 }
 
@@ -103,6 +105,13 @@ func (f *File) readPhi(m *metadata, c *config.Config) { f.windows(m, c) }
 func (f *File) readGranite(m *metadata, c *config.Config) {
 	c.AttentionMultiplier, c.EmbeddingMultiplier = m.factor("attention.scale"), m.factor("embedding_scale")
 	c.ResidualMultiplier, c.LogitsScaling = m.factor("residual_scale"), m.factor("logit_scale")
+	// Granite 4 has the sizes of experts and state-space layers even if it has none. If it had, their tensors would be refused.
+	for _, key := range strings.Fields("expert_shared_feed_forward_length ssm.conv_kernel ssm.state_size ssm.group_count ssm.inner_size ssm.time_step_rank") {
+		m.get(m.own(key))
+	}
+	if !m.boolean(m.own("rope.scaling.finetuned"), true) {
+		m.fail("%w: metadata %s is false, so nothing is rotated; choose the model's Hugging Face folder", config.ErrUnsupported, m.own("rope.scaling.finetuned"))
+	}
 }
 
 func (f *File) readSmolLM(_ *metadata, c *config.Config) {

@@ -272,6 +272,9 @@ func (f *File) readRopeFactors(c *config.Config) error {
 	plain := *c
 	c.Rope = config.RopeScaling{Kind: "llama3", Factor: float64(slices.Max(divisors)),
 		LowFreqFactor: 1, HighFreqFactor: 4, OriginalMaxPositions: 8192}
+	if c.Family == "llama4_text" && !slices.ContainsFunc(divisors, func(d float32) bool { return d > 1.0001 && float64(d) < c.Rope.Factor*0.9999 }) {
+		c.Rope.HighFreqFactor = 1 // Scout has no frequencies between those that stay and those that are divided
+	}
 	if err := c.Validate(); err != nil {
 		return fmt.Errorf("tensor %q: %w", ropeFactors, err)
 	}

@@ -69,6 +69,16 @@ func (f *File) readGraniteExperts(m *metadata, c *config.Config) {
 	f.readExperts(m, c)
 }
 
+// readLlama4 gives the model what llama.cpp knows by the architecture: its attention, and that Maverick has no norms on heads.
+func (f *File) readLlama4(m *metadata, c *config.Config) {
+	f.readShared(m, c)
+	f.readSmolLM(m, c)
+	c.Chunks, c.UnitHeads = config.Chunks{Size: 8192, Step: 8192, Growth: 0.1}, c.Experts != 128
+	if _, ok := m.get(m.own("attention.sliding_window")); ok {
+		m.fail("%w: metadata %s is given; only the attention of Scout and Maverick is read", config.ErrUnsupported, m.own("attention.sliding_window"))
+	}
+}
+
 // experts writes the numbers of experts, and what else the architecture says of them.
 func (m *metaWriter) experts(c config.Config) {
 	m.own("expert_count", c.Experts)
@@ -82,6 +92,8 @@ func (m *metaWriter) experts(c config.Config) {
 		m.own("expert_shared_feed_forward_length", c.SharedMLP)
 		m.own("leading_dense_block_count", first)
 		m.own("interleave_moe_layer_step", step)
+	case "llama4":
+		m.own("interleave_moe_layer_step", first+1)
 	case "glm4moe", "deepseek2":
 		m.own("expert_shared_count", c.SharedMLP/c.ExpertMLP)
 		m.own("leading_dense_block_count", first)

@@ -30,16 +30,18 @@ func everyFourth(layers int) []string {
 
 // loaded are goldens with the changes to their config.json that llama.cpp needs: it knows much of a model by its architecture alone.
 var loaded = map[string]keys{
-	"granite4":      nil,
-	"granite-moe":   nil,
-	"ernie4_5":      {"use_bias": false},
-	"ernie4_5-moe":  {"intermediate_size": 18}, // the converter computes the shared expert's width from it
-	"seed-oss":      nil,
-	"ministral3":    nil,
-	"olmo3":         {"num_hidden_layers": 4, "layer_types": everyFourth(4), "rope_scaling": keys{"rope_type": "yarn", "factor": 8.0, "original_max_position_embeddings": 16, "attention_factor": 1.2079441541679836}},
-	"exaone4":       {"num_hidden_layers": 64, "layer_types": everyFourth(64), "hidden_size": 8, "intermediate_size": 5, "num_attention_heads": 2, "num_key_value_heads": 1, "head_dim": 4},
-	"hunyuan":       nil,
-	"hunyuan-moe":   {"head_dim": 12},
+	"granite4":     nil,
+	"granite-moe":  nil,
+	"ernie4_5":     {"use_bias": false},
+	"ernie4_5-moe": {"intermediate_size": 18}, // the converter computes the shared expert's width from it
+	"seed-oss":     nil,
+	"ministral3":   nil,
+	"olmo3":        {"num_hidden_layers": 4, "layer_types": everyFourth(4), "rope_scaling": keys{"rope_type": "yarn", "factor": 8.0, "original_max_position_embeddings": 16, "attention_factor": 1.2079441541679836}},
+	"exaone4":      {"num_hidden_layers": 64, "layer_types": everyFourth(64), "hidden_size": 8, "intermediate_size": 5, "num_attention_heads": 2, "num_key_value_heads": 1, "head_dim": 4},
+	"hunyuan":      nil,
+	"hunyuan-moe":  {"head_dim": 12},
+	"llama4": {"num_hidden_layers": 4, "no_rope_layers": []int{}, "attention_chunk_size": 8192, "floor_scale": 8192, "attn_scale": 0.1,
+		"rope_scaling": keys{"rope_type": "llama3", "factor": 16.0, "low_freq_factor": 1.0, "high_freq_factor": 1.0, "original_max_position_embeddings": 8192}},
 	"qwen2-moe":     nil,
 	"glm4-moe":      nil,
 	"deepseek-v2":   {"topk_method": "greedy", "rms_norm_eps": config.LatentEps},
@@ -85,8 +87,11 @@ func TestLlamaCppComputesWhatIsComputedHere(t *testing.T) {
 				t.Fatal("this is not the file that llama.cpp has run; run scripts/oracle/gguf_check.py")
 			}
 			want := lastLogits(t, w, ids)
+			if len(theirs[name].Logits) != len(want) {
+				t.Fatalf("%d logits of llama.cpp, %d here", len(theirs[name].Logits), len(want))
+			}
 			for i, x := range theirs[name].Logits {
-				if math.Abs(float64(x-want[i])) > 1e-3 { // logits are near 3; the largest difference is 2e-4
+				if math.Abs(float64(x-want[i])) > 1e-3 { // the largest logits are near 3
 					t.Fatalf("logit %d is %v in llama.cpp, and %v here", i, x, want[i])
 				}
 			}

@@ -32,7 +32,7 @@ MIXTURE = dict(SMALL, hidden_size=24, intermediate_size=21, num_attention_heads=
 LATENT = dict(MIXTURE, num_attention_heads=3, num_key_value_heads=3, q_lora_rank=11, kv_lora_rank=8, qk_nope_head_dim=6, qk_rope_head_dim=4,
     n_routed_experts=4, num_experts_per_tok=2, moe_intermediate_size=9, first_k_dense_replace=1)
 LLAMA4 = dict(model_type="llama4_text", head_dim=10, intermediate_size=11, intermediate_size_mlp=21, num_local_experts=3, interleave_moe_layer_step=2,
-    no_rope_layers=[1, 0], attention_chunk_size=8, floor_scale=6, attn_scale=0.4)
+    no_rope_layers=[1, 0], attention_chunk_size=64, floor_scale=6, attn_scale=0.4)
 DELTA_NET = dict(layer_types=["linear_attention", "full_attention"], head_dim=12, linear_num_key_heads=2, linear_num_value_heads=4, linear_key_head_dim=7,
     linear_value_head_dim=5, rope_parameters=dict(rope_type="default", rope_theta=10000.0, partial_rotary_factor=0.5, mrope_section=[1, 1, 1], mrope_interleaved=True))
 QWEN_EXPERTS = dict(num_experts=3, num_experts_per_tok=2, moe_intermediate_size=7, shared_expert_intermediate_size=11)
@@ -99,7 +99,7 @@ MODELS = {
     "deepseek-v3": dict(LATENT, model_type="deepseek_v3", architectures=["DeepseekV3ForCausalLM"], vocab_size=65, v_head_dim=7, n_group=2, topk_group=1,
         rope_scaling=dict(type="yarn", factor=4.0, original_max_position_embeddings=16, mscale=1.0, mscale_all_dim=1.0)),
     "glm4-moe-lite": dict(LATENT, model_type="glm4_moe_lite", architectures=["Glm4MoeLiteForCausalLM"], vocab_size=49, v_head_dim=10, rope_interleave=False),
-    "llama4": dict(MIXTURE, **LLAMA4, architectures=["Llama4ForCausalLM"], vocab_size=128),
+    "llama4": dict(MIXTURE, **LLAMA4, architectures=["Llama4ForCausalLM"], vocab_size=40),
     "smollm3": dict(COMMON, model_type="smollm3", architectures=["SmolLM3ForCausalLM"], vocab_size=55, hidden_size=37,
         intermediate_size=47, num_attention_heads=4, num_key_value_heads=2, head_dim=12, rms_norm_eps=1e-3, rope_theta=10000.0,
         max_position_embeddings=64, tie_word_embeddings=True, attention_bias=False, mlp_bias=False, no_rope_layers=[1, 0, 1],
@@ -196,6 +196,10 @@ MULTIMODAL = {
         text_config=dict(TEXT, model_type="qwen3_vl_text", head_dim=12, rope_scaling=dict(rope_type="default", mrope_section=[2, 2, 2], mrope_interleaved=True))),
 }
 MULTIMODAL = {"multimodal/" + name: conf for name, conf in MULTIMODAL.items()}
+# Models with longer documents than the others have, and the lengths of these.
+LONG = {"long/llama4": dict(MODELS["llama4"], vocab_size=31, max_position_embeddings=160, num_experts_per_tok=2,
+    rope_scaling=dict(rope_type="llama3", factor=16.0, low_freq_factor=1.0, high_freq_factor=1.0, original_max_position_embeddings=32))}
+LONG_DOCS = [[20, 140]]
 NORMS = ("norm.weight", "ln_1.weight", "ln_2.weight", "ln_f.weight")
 EXPERTS = dict(experts_implementation="eager")  # the others want widths that are multiples of 4
 T = 48
@@ -345,7 +349,10 @@ def check_mask(m, conf):
 
 
 def main():
-    for name, conf in (MODELS | MULTIMODAL).items():
+    global T, DOCS
+    for name, conf in (MODELS | MULTIMODAL | LONG).items():
+        if name in LONG:
+            T, DOCS = sum(LONG_DOCS[0]), LONG_DOCS
         if len(sys.argv) > 2 and name not in sys.argv[2:]:
             continue
         m = build(conf)
