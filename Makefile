@@ -189,6 +189,7 @@ race: ## the packages with goroutines under the race detector, where there is a 
 .PHONY: long
 long: ## the full form of the tests that make test shortens or leaves out
 	scripts/gpu.sh emulated $(TEST_GPU) -timeout 90m ./device/cuda/...
+	scripts/gpu.sh emulated $(TEST_GPU) -run OnTheGPU ./model
 	$(TEST) -timeout 90m $$(git grep -lE 'testing\.Short\(\)|internal/short"' -- '*_test.go' | xargs -n1 dirname | sort -u | sed 's|^|./|')
 	$(TEST_GPU) -timeout 90m -run GPU ./worker/trainer ./cmd/skein
 
