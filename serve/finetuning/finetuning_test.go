@@ -325,8 +325,11 @@ func TestBadUploadsAndRequestsAreRefusedAndLeaveNothing(t *testing.T) {
 		t.Errorf("left: %v", left)
 	}
 	broken := r.upload(chat + chat + `{"messages":[{"role":"king","content":"x"}]}` + "\n")
-	id := r.create(broken, "")
+	id, huge := r.create(broken, ""), r.create(file, fmt.Sprintf(`,"validation_file":%q`, r.upload(chat+workertest.Chat(strings.Repeat("a", 2<<20), "b"))))
 	r.Start()
+	if e := r.await(huge, statusFailed).Error; e.Code != "invalid_validation_file" || !strings.Contains(e.Message, ":2: the row has more than 1 MiB") {
+		t.Errorf("a huge row: %+v", e)
+	}
 	if e := r.await(id, statusFailed).Error; e.Code != "invalid_training_file" || !strings.HasPrefix(e.Message, broken+":3: ") {
 		t.Errorf("a fault in line 3: %+v", e)
 	}

@@ -32,11 +32,27 @@ func (s *Service) process(ctx context.Context, of status, do func(context.Contex
 			})
 			continue
 		}
-		own, interrupt := context.WithCancel(ctx)
-		next.interrupt = interrupt
-		do(own, next)
-		interrupt()
+		s.attempt(ctx, next, do)
 	}
+}
+
+// attemptsMax is how often a job may run into the end of its server without getting further. It may be the cause, as by taking all
+// memory, and would keep the server from answering for ever.
+const attemptsMax = 5
+
+func (s *Service) attempt(ctx context.Context, j *job, do func(context.Context, *job)) {
+	if j.Attempts >= attemptsMax {
+		text := fmt.Sprintf("the server has ended %d times before the job could save a step, perhaps for lack of memory", j.Attempts)
+		s.log(j, levelWarn, "The job was paused: "+text+"; resume it to try again")
+		s.note("job %s is paused: %s", j.ID, text)
+		s.advance(j, func(r *record) { r.Status = statusPaused })
+		return
+	}
+	ctx, j.interrupt = context.WithCancel(ctx)
+	defer j.interrupt()
+	s.advance(j, func(r *record) { r.Attempts++ })
+	do(ctx, j)
+	s.advance(j, func(r *record) { r.Attempts = 0 })
 }
 
 // unlocked calls f without s.mu, which is held.
@@ -75,20 +91,9 @@ func (s *Service) validate(ctx context.Context, j *job) {
 	}
 }
 
-// attemptsMax is how often a job may run into the end of its server without saving a step. It may be the cause, as by taking all
-// memory, and would keep the server from answering for ever.
-const attemptsMax = 5
-
 // train runs a job until it ends or is interrupted.
 func (s *Service) train(ctx context.Context, j *job) {
-	if j.Attempts >= attemptsMax {
-		text := fmt.Sprintf("the server has ended %d times before the job could save a step, perhaps for lack of memory", j.Attempts)
-		s.log(j, levelWarn, "The job was paused: "+text+"; resume it to try again")
-		s.note("job %s is paused: %s", j.ID, text)
-		s.advance(j, func(r *record) { r.Status = statusPaused })
-		return
-	}
-	s.advance(j, func(r *record) { r.Status, r.Attempts = statusRunning, r.Attempts+1 })
+	s.advance(j, func(r *record) { r.Status = statusRunning })
 	j.busy, j.estimate = true, 0
 	t := &training{Service: s, job: j, record: j.record, ctx: ctx}
 	var result outcome
@@ -101,7 +106,6 @@ func (s *Service) train(ctx context.Context, j *job) {
 	case err == nil:
 		s.succeed(j, result)
 	case ctx.Err() != nil:
-		s.advance(j, func(r *record) { r.Attempts = 0 })
 		return
 	default:
 		s.fail(j, err)
@@ -120,7 +124,7 @@ func (s *Service) succeed(j *job, o outcome) {
 	s.log(j, levelInfo, "New fine-tuned model created: "+j.Name)
 	s.log(j, levelInfo, "The job has successfully completed")
 	s.addCheckpoint(j, o.last, func(r *record) {
-		r.Tokens, r.ResultFile, r.Attempts = o.tokens, o.file.ID, 0
+		r.Tokens, r.ResultFile = o.tokens, o.file.ID
 		r.end(statusSucceeded)
 	})
 	s.note("job %s has made %s, in %s", j.ID, j.Name, s.jobPath(j.ID, modelName))

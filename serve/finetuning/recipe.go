@@ -68,23 +68,53 @@ func (s *Service) survey(ctx context.Context, r record) (v survey, err error) {
 		if id == "" {
 			continue
 		}
-		var refused error
-		err := data.Examples(ctx, vfs.OS, data.Spec{Train: []string{s.contentPath(id)}}, false, func(e data.Example) bool {
-			ids, _, err := admit.Tokens(language.Encoder, e)
-			if err != nil {
-				refused = &data.RowError{File: e.File, Line: e.Line, Err: err}
+		err := s.measureRows(ctx, r, id, language.Encoder, func(tokens int) {
+			if v.longest = max(v.longest, tokens); param == "training_file" {
+				v.examples, v.tokens = v.examples+1, v.tokens+int64(tokens)
 			}
-			n := min(len(ids), r.Base.Context)
-			if v.longest = max(v.longest, n); param == "training_file" {
-				v.examples, v.tokens = v.examples+1, v.tokens+int64(n)
-			}
-			return err == nil && ctx.Err() == nil
 		})
-		if err := errors.Join(err, refused); err != nil {
+		if err != nil {
 			return v, invalid(param, "%s", s.forClients(r, err.Error())).withCode(http.StatusBadRequest, "invalid_"+param)
 		}
 	}
 	return v, ctx.Err()
+}
+
+// Tokenizing takes many times the memory of a text, and a file may be compressed, so both are bounded by their text first.
+const (
+	rowBytesLeast = 1 << 20 // that a row may have
+	bytesPerToken = 64      // ordinary text has 4 to 12
+	textBytesMax  = 4 * fileBytesMax
+	rowOverhead   = 64 // bytes that an empty row counts
+)
+
+// measureRows passes on how many tokens of each row of a file fit the context.
+func (s *Service) measureRows(ctx context.Context, r record, id string, enc data.Encoder, yield func(tokens int)) error {
+	rowMax, total := max(rowBytesLeast, bytesPerToken*r.Base.Context), int64(0)
+	measure := func(e data.Example) (tokens int, err error) {
+		size := rowOverhead + len(e.Text) + len(e.Prompt) + len(e.Completion) + len(e.Tools)
+		for _, m := range e.Messages {
+			size += rowOverhead + len(m.Content) + len(m.Thoughts) + len(m.ToolCalls) + len(m.Name) + len(m.ToolCallID)
+		}
+		if total += int64(size); size > rowMax {
+			return 0, fmt.Errorf("the row has more than %d MiB of text, far more than the context's %d tokens: shorten it", rowMax>>20, r.Base.Context)
+		} else if total > textBytesMax {
+			return 0, fmt.Errorf("the file has more than %d GiB of text: train on a sample of it, or with `skein train`", int64(textBytesMax)>>30)
+		}
+		ids, _, err := admit.Tokens(enc, e)
+		return min(len(ids), r.Base.Context), err
+	}
+	var refused error
+	err := data.Examples(ctx, vfs.OS, data.Spec{Train: []string{s.contentPath(id)}}, false, func(e data.Example) bool {
+		tokens, err := measure(e)
+		if err != nil {
+			refused = &data.RowError{File: e.File, Line: e.Line, Err: err}
+			return false
+		}
+		yield(tokens)
+		return ctx.Err() == nil
+	})
+	return errors.Join(err, refused)
 }
 
 // recipe is how a job trains.
@@ -178,7 +208,7 @@ func (s *Service) forClients(r record, text string) string {
 	for _, id := range []string{r.TrainingFile, r.ValidationFile} {
 		text = strings.ReplaceAll(text, s.contentPath(id), id)
 	}
-	return forClients(strings.NewReplacer("data.train", "training_file", "data.validation", "validation_file").Replace(text))
+	return forClients(strings.NewReplacer("data.train", "training_file", "data.validation", "validation_file", "data.sequenceLength", "the served context").Replace(text))
 }
 
 // dataAdvice is a clause that advises a key of the job file for data, which a request can not set.
