@@ -227,11 +227,7 @@ func remedy(in MemoryInput, budget int64) string {
 		try("--set cluster.zero=3", func(c *MemoryInput) { c.Stage = StageWeights })
 	}
 	if in.MicroBatch > 1 {
-		advice := "--set train.microBatch=1"
-		if in.Group > 1 {
-			advice += " --set train.gradientGroup=1"
-		}
-		try(advice, func(c *MemoryInput) { c.MicroBatch = 1 })
+		try(in.singleSequences(), func(c *MemoryInput) { c.MicroBatch = 1 })
 	}
 	if in.Checkpointing == KeepAll {
 		try("--set train.activationCheckpointing=selective", func(c *MemoryInput) { c.Checkpointing = KeepSome })
@@ -278,4 +274,12 @@ func remedy(in MemoryInput, budget int64) string {
 		return "use a smaller model, shorter sequences (--set data.sequenceLength=N), or machines with more memory"
 	}
 	return strings.Join(fit, ", or ")
+}
+
+// singleSequences is how a user asks for micro-batches of one sequence.
+func (in MemoryInput) singleSequences() string {
+	if in.Group > 1 {
+		return "--set train.microBatch=1 --set train.gradientGroup=1"
+	}
+	return "--set train.microBatch=1"
 }
