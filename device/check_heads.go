@@ -86,6 +86,9 @@ func CheckHeadLoss(h HeadLossArgs) {
 	if !(h.Smooth >= 0 && h.Smooth < 1) {
 		c.fail("Smooth is %g", h.Smooth)
 	}
+	if !h.Weights.IsZero() {
+		c.tensor("Weights", h.Weights, F32, 1, rows)
+	}
 	if !h.NLL.IsZero() {
 		c.tensor("NLL", h.NLL, F32, 1, rows)
 	}

@@ -380,6 +380,9 @@ type HeadLossArgs struct {
 	// Smooth is the share of each target that all tokens of the vocabulary have alike (label smoothing). Gradients
 	// follow it; Loss and NLL are of the targets alone.
 	Smooth float32
+	// Weights [1, rows] F32 are factors on the gradients of rows, not on their losses: a row's scale is Scale·weight,
+	// rounded to F32. Zero Tensor: all are 1.
+	Weights Tensor
 
 	Loss Tensor // [1, 1] F64, += sum of token losses
 	NLL  Tensor // [1, rows] F32, loss of each token, 0 where there is no target; zero Tensor: not wanted

@@ -14,6 +14,9 @@ type Batch struct {
 	Targets []int32 // [N] the id to predict at each row; below zero: the row has no target
 	CuDocs  []int32 // documents are rows [CuDocs[i], CuDocs[i+1]); they never cross a sequence
 	Origin  Origin  // of a training batch, for dropout
+	// Weigh is called between the forward and the backward of a model with [Options].Weighted. It gets the loss of each row,
+	// and writes the factor on each row's gradient. Nil: all factors are 1.
+	Weigh func(losses, weights []float32)
 }
 
 // inputs are the device's copy of a batch.
@@ -24,6 +27,9 @@ type inputs struct {
 	hostPos               []int32
 	hostIDs               []int32       // with a prefix: the ids without those of virtual tokens
 	virtual               []virtualRows // with a prefix: where these are
+
+	weights                 device.Tensor // [1, N] F32: the rows' losses, and then their weights; see weighted.go
+	hostLosses, hostWeights []float32
 
 	// posOrder and posStarts list the tokens by position, as order and starts do by slot. They are used with a
 	// learned table of positions.
@@ -43,6 +49,10 @@ func (m *Model) newInputs(l *lane) error {
 	}
 	if !m.opt.ForwardOnly {
 		specs = append(specs, tensorSpec{&in.order, device.I32, 1, n}, tensorSpec{&in.starts, device.I32, 1, m.opt.SlotsMax + 1})
+	}
+	if m.opt.Weighted {
+		in.hostLosses, in.hostWeights = make([]float32, n), make([]float32, n)
+		specs = append(specs, tensorSpec{&in.weights, device.F32, 1, n})
 	}
 	if !m.opt.ForwardOnly && !m.cfg.Rotary() {
 		in.hostPosOrder, in.hostPosStarts = make([]int32, n), make([]int32, m.opt.SeqLen+1)

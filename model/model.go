@@ -56,6 +56,8 @@ type Options struct {
 	// Weights keeps the matrices of a model that runs only forward in few bits, see [device.FormsCoded]; 0: in DType. Those
 	// of experts, adapters and the embedding stay as they are.
 	Weights device.Forms
+	// Weighted makes room for batches with [Batch].Weigh.
+	Weighted bool
 	// Smoothing is the share of each target that all tokens of the vocabulary have alike in the training.
 	Smoothing float64
 	// Dropout is the share of the results of attention and MLP that the training drops before they join the residual

@@ -148,7 +148,7 @@ func TrainMultiAdapter(s device.Stream, list []MultiAdapterBatch, scale float32,
 	}
 	g := m.gradViews(list[0].Grads) // its gradients of adapters are used for the first batch alone, and no others are
 	nll := m.shared.losses.ColRange(0, m.now.view.n)
-	m.headLoss(s, scale, m.now.loss, nll, device.Tensor{})
+	m.headLoss(s, scale, m.now.loss, nll, device.Tensor{}, device.Tensor{})
 	m.dev.Download(s, device.HostBytes(m.shared.host[:nll.Cols]), nll.Buf.Slice(0, int64(nll.Cols)*4))
 	m.headNormGrad(s, g)
 	for i := m.cfg.Layers - 1; i >= m.lowest(); i-- {

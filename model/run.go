@@ -148,7 +148,11 @@ func (m *Model) headBackward(s device.Stream, work []Work, scale float32, hooks 
 	for at, w := range work {
 		m.enter(at)
 		g := m.gradViews(w.Grads)
-		m.headLoss(s, scale, m.lanes[w.Cell].loss, device.Tensor{}, g.head)
+		weights, err := m.weigh(s, w)
+		if err != nil {
+			return err
+		}
+		m.headLoss(s, scale, m.lanes[w.Cell].loss, device.Tensor{}, g.head, weights)
 		if tied {
 			if err := hooks.GradReady(m.layout.head, at); err != nil {
 				return err
@@ -164,7 +168,7 @@ func (m *Model) headBackward(s device.Stream, work []Work, scale float32, hooks 
 
 // headLoss computes the losses of the current lane, and the gradients at the normed output of the last layer, in
 // scratch.
-func (m *Model) headLoss(s device.Stream, scale float32, loss, nll, dw device.Tensor) {
+func (m *Model) headLoss(s device.Stream, scale float32, loss, nll, dw, weights device.Tensor) {
 	v := m.now.view
 	x, seq := m.scratch.rows(v.n), m.opt.SeqLen
 	if !dw.IsZero() {
@@ -172,7 +176,7 @@ func (m *Model) headLoss(s device.Stream, scale float32, loss, nll, dw device.Te
 	}
 	m.dev.HeadLoss(s, device.HeadLossArgs{
 		X: m.finalNorm(s), W: m.weights.head, Targets: v.targets, Seq: seq, Scale: scale, Cap: float32(m.cfg.LogitCap), Smooth: float32(m.opt.Smoothing),
-		Loss: loss, NLL: nll, DX: x.c2, DW: dw, Of: m.headTokens(),
+		Weights: weights, Loss: loss, NLL: nll, DX: x.c2, DW: dw, Of: m.headTokens(),
 	}, m.ws)
 	m.scale(s, x.c2, m.cfg.LogitFactor())
 }

@@ -47,6 +47,7 @@ type head struct {
 	x, dx, dw  kernel.Matrix
 	targets    []int32
 	nll        []float32 // losses of all rows; nil: not wanted
+	weights    []float32 // of all rows; nil: 1
 	loss       *float64
 	scale, cap float32
 	smooth     float32
@@ -59,7 +60,7 @@ type head struct {
 // HeadLoss computes logits, loss and gradients of the rows that have a target, block by block.
 func (d *Device) HeadLoss(s device.Stream, h device.HeadLossArgs, ws device.Buf) {
 	device.CheckHeadLoss(h)
-	d.apart("HeadLoss", h.DX, h.X, h.Targets, h.Loss, h.NLL, h.DW)
+	d.apart("HeadLoss", h.DX, h.X, h.Targets, h.Weights, h.Loss, h.NLL, h.DW)
 	w := d.operand(h.W)
 	call := head{d: d, w: w, x: d.matrix(h.X), dx: d.matrix(h.DX), dw: d.matrix(h.DW),
 		targets: i32s(d.ptr(h.Targets), h.X.Rows), loss: (*float64)(d.ptr(h.Loss)),
@@ -68,6 +69,9 @@ func (d *Device) HeadLoss(s device.Stream, h device.HeadLossArgs, ws device.Buf)
 		headLayout: d.headLayout(device.Shape{Rows: h.X.Rows, Seq: h.Seq, In: w.In, Out: w.Out, DT: w.DT})}
 	if !h.NLL.IsZero() {
 		call.nll = f32s(d.ptr(h.NLL), 0, h.X.Rows)
+	}
+	if !h.Weights.IsZero() && !h.DX.IsZero() {
+		call.weights = f32s(d.ptr(h.Weights), 0, h.X.Rows)
 	}
 	call.mem = d.workspace("HeadLoss", ws, call.end)
 	st := d.begin(s)
@@ -154,10 +158,14 @@ func (h *head) logits(x kernel.Matrix, index []int32) {
 	if h.smooth != 0 { // the products around it take most of the time
 		compute = plainEntropy[h.x.DT]
 	}
-	// A kernel fetches the next row while it computes one, so it gets several.
-	job.f, job.n = compute, n
-	job.step = max(1, pieceElements/(4*h.vocab), min(8, n/(4*h.d.pool.Workers())))
-	h.d.pool.Run(pieces(n, job.step), job)
+	if h.weights != nil {
+		h.weighted(compute, job.a, index)
+	} else {
+		// A kernel fetches the next row while it computes one, so it gets several.
+		job.f, job.n = compute, n
+		job.step = max(1, pieceElements/(4*h.vocab), min(8, n/(4*h.d.pool.Workers())))
+		h.d.pool.Run(pieces(n, job.step), job)
+	}
 	for _, rows := range h.blocks {
 		var sum float64
 		for _, v := range nll[:rows] {
@@ -166,6 +174,25 @@ func (h *head) logits(x kernel.Matrix, index []int32) {
 		*h.loss += sum
 		nll = nll[rows:]
 	}
+}
+
+// weightedRows is the task of a cross-entropy whose rows have scales of their own: a piece is a row.
+type weightedRows struct {
+	args []kernel.CrossEntropy
+	f    func(*kernel.CrossEntropy, int, int)
+}
+
+func (t *weightedRows) Piece(i, _ int) { t.f(&t.args[i], i, i+1) }
+
+// weighted computes the cross-entropy of the rows in index, each with its weight.
+func (h *head) weighted(compute func(*kernel.CrossEntropy, int, int), a kernel.CrossEntropy, index []int32) {
+	job := &h.d.jobs.weightedRows
+	job.f, job.args = compute, job.args[:0]
+	for _, r := range index {
+		a.Scale = h.scale * h.weights[r]
+		job.args = append(job.args, a)
+	}
+	h.d.pool.Run(len(index), job)
 }
 
 // gradients computes dx of the group's rows that have a target and adds to dw, block by block.

@@ -48,6 +48,7 @@ type jobs struct {
 	embed        embed
 	embedGrad    embedGrad
 	crossEntropy ranges[kernel.CrossEntropy]
+	weightedRows weightedRows
 	headBlocks   []int
 	columnSum    ranges[kernel.ColumnSum]
 

@@ -69,6 +69,7 @@ type head struct {
 	vocab, grad                        int32
 	scale, cap, smooth                 float32
 	all                                int32
+	weights                            uintptr
 }
 
 // headLoss is what the chunks of a HeadLoss share.
@@ -92,6 +93,9 @@ func (d *Device) HeadLoss(s device.Stream, h device.HeadLossArgs, ws device.Buf)
 	a := head{logits: mem, targets: d.at(h.Targets.Buf), index: mem + uintptr(l.indexAt), count: mem + uintptr(l.countAt), nll: mem + uintptr(l.nllAt),
 		dx: d.mat(h.DX), loss: d.at(h.Loss.Buf), fault: d.faulty, ld: l.ld, rows: int64(rows), seq: int64(h.Seq), cols: int64(width),
 		vocab: int32(vocab), grad: flag(!h.DX.IsZero()), scale: h.Scale, cap: h.Cap, smooth: h.Smooth}
+	if !h.Weights.IsZero() {
+		a.weights = d.at(h.Weights.Buf)
+	}
 	c := headLoss{head: a, HeadLossArgs: h, dt: dt, w: d.operand(h.W), x: d.mat(h.X), dw: d.mat(h.DW), width: int64(width), workspace: mem + uintptr(l.end)}
 	// The host does not know how many rows have a target, so the library gets all of them.
 	c.all = flag(d.products != nil && isAligned(dt, c.w) && isAligned(dt, c.x) && isAligned(dt, c.dx))

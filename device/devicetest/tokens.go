@@ -23,6 +23,10 @@ func tokenTrials() []trial {
 				name := title("HeadLoss", dt, "%v forward=%v", sh, forward)
 				all = append(all, trial{name, func(r *rig) (func(), []result) { return headCall(r, newSource(name), dt, sh, forward, nil) }})
 			}
+			if sh.dense == 5 || sh.dense == 3 {
+				name := title("HeadLoss", dt, "%v weighted", sh)
+				all = append(all, trial{name, func(r *rig) (func(), []result) { return weightedHeadCall(r, newSource(name), dt, sh) }})
+			}
 			name := title("HeadLoss", dt, "%v of some tokens", sh)
 			some := []int32{0, 2, 3, int32(sh.vocab) - 1}
 			all = append(all, trial{name, func(r *rig) (func(), []result) { return headCall(r, newSource(name), dt, sh, false, some) }})
@@ -124,6 +128,27 @@ func headCall(r *rig, s source, dt device.DType, sh headShape, forward bool, of 
 	}
 	ws := r.workspace(device.OpHeadLoss, device.Shape{Rows: sh.rows, Seq: sh.seq, In: sh.d, Out: sh.vocab, DT: dt})
 	return func() { r.d.HeadLoss(r.s, h, ws) }, results
+}
+
+// weightedHeadCall gives the rows weights, of which some are negative and some zero.
+func weightedHeadCall(r *rig, s source, dt device.DType, sh headShape) (func(), []result) {
+	const scale = 1.0 / 64
+	x, w, targets := roundMat(s.normal(sh.rows, sh.d), dt), roundMat(scaled(s.normal(sh.vocab, sh.d), 0.3), dt), s.targets(sh)
+	weights := roundMat(s.normal(1, sh.rows), device.F32)
+	nll, dx, dw := newMat(1, sh.rows), newMat(sh.rows, sh.d), newMat(sh.vocab, sh.d)
+	for i := range sh.rows {
+		if i%7 == 0 {
+			weights.v[i] = 0
+		}
+		loss, own, part := headLoss(x.slice(i, i+1), w, targets[i:i+1], scale*weights.v[i], sh.cap, sh.smooth)
+		nll.v[i], dw = loss.v[0], dw.plus(part)
+		copy(dx.row(i), own.v)
+	}
+	h := device.HeadLossArgs{X: r.in(dt, x), W: r.weight(dt, w, bothForms), Targets: r.ints(targets), Seq: sh.seq, Scale: scale, Cap: float32(sh.cap),
+		Weights: r.in(device.F32, weights), Loss: r.in(device.F64, newMat(1, 1)), NLL: r.out(device.F32, 1, sh.rows),
+		DX: r.out(dt, sh.rows, sh.d), DW: r.in(device.F32, newMat(sh.vocab, sh.d))}
+	ws := r.workspace(device.OpHeadLoss, device.Shape{Rows: sh.rows, Seq: sh.seq, In: sh.d, Out: sh.vocab, DT: dt})
+	return func() { r.d.HeadLoss(r.s, h, ws) }, []result{{"nll", h.NLL, nll, dt, false}, {"dx", h.DX, dx, dt, false}, {"dw", h.DW, dw, dt, false}}
 }
 
 // rowsOf are some rows of a matrix.

@@ -299,7 +299,7 @@ func (d *Device) HeadLoss(s device.Stream, h device.HeadLossArgs, ws device.Buf)
 	c := d.begin(s)
 	ws = c.workspace(ws, d.Need(device.OpHeadLoss, device.Shape{Rows: h.X.Rows, Seq: h.Seq, In: in, Out: out, DT: h.X.DT}))
 	h.W = c.weight(h.W)
-	for _, t := range []*device.Tensor{&h.X, &h.Targets, &h.Loss, &h.NLL, &h.DX, &h.DW} {
+	for _, t := range []*device.Tensor{&h.X, &h.Targets, &h.Weights, &h.Loss, &h.NLL, &h.DX, &h.DW} {
 		*t = c.tensor(*t)
 	}
 	c.run(func() { d.inner.HeadLoss(c.s.inner, h, ws) })

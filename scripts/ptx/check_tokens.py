@@ -24,10 +24,10 @@ def embed_grad(g, kind, tokens=60, slots=5, cols=45):
 
 
 def head(g, name, grid, block, targets, *, logits=None, index=NULL, count=NULL, nll=NULL, dx=NO_MATRIX, loss=NULL, first=0, seq=1, cols=0,
-         vocab=50, cap=0, smooth=0, every_row=0):  # fmt: skip
+         vocab=50, cap=0, smooth=0, every_row=0, weights=NULL):  # fmt: skip
     n, (at, ld) = len(targets), (logits.p, logits.ld) if logits else NO_MATRIX
     g.launch(name, grid, block, at, g.put("i32", targets).p, index, count, nll, dx, loss, g.fault().p, ld, first, n, n, seq, cols,
-             i32(vocab), i32(1), f32(0.25), f32(cap), f32(smooth), i32(every_row))  # fmt: skip
+             i32(vocab), i32(1), f32(0.25), f32(cap), f32(smooth), i32(every_row), weights)  # fmt: skip
 
 
 @check(0, 1)
@@ -56,8 +56,10 @@ def cross_entropy(g, kind, vocab, cap, smooth, rows=3):
     z = cap * np.tanh(logits.v / cap) if cap else logits.v
     logp, hot = z - np.log(np.exp(z).sum(1, keepdims=True)), targets[:, None] == np.arange(vocab)
     want = (np.exp(logp) - (1 - smooth) * hot - smooth / vocab) * (1 - (z / cap) ** 2 if cap else 1) * 0.25 * (targets[:, None] >= 0)
+    weights = np.array([-1.5, 1, 0.375][:rows]) if smooth else None
+    want = want if weights is None else want * weights[:, None]
     head(g, f"cross_entropy_{kind}", rows, 256, targets, logits=logits, index=g.put("i32", np.arange(rows)).p, count=g.put("i32", [rows]).p,
-         nll=nll.p, vocab=vocab, cap=cap, smooth=smooth, every_row=1)  # fmt: skip
+         nll=nll.p, vocab=vocab, cap=cap, smooth=smooth, every_row=1, weights=NULL if weights is None else g.put("f32", weights).p)  # fmt: skip
     g.expect("nll", nll, -(logp * hot).sum(1))
     gradient = Tensor(g.memory, logits.p - g.memory.base, (rows, vocab), logits.ld * (2 if kind == "bf16" else 1), kind)  # in their place
     g.expect("gradient", gradient, want)

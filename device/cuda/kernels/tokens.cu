@@ -76,6 +76,7 @@ template <class T> struct Head {
   int vocab, grad;
   float scale, cap, smooth;
   int all; // rows without a target are listed, too, and get gradients of zero
+  const float *weights; // factors on scale, by row; or null
 };
 
 // One warp. Rows without a target get a loss of 0.
@@ -153,7 +154,7 @@ template <class T> DEVICE void cross_entropy(const Head<T> &a) {
   Softmax s = softmax_of(l, a.vocab, a.cap);
   if (threadIdx.x == 0) a.nll[row] = logarithm(s.sum) + (s.top - own);
   if (!a.grad) return;
-  float part = 1 / s.sum, even = a.smooth / a.vocab;
+  float part = 1 / s.sum, even = a.smooth / a.vocab, scale = a.weights ? a.scale * a.weights[row] : a.scale;
   for (int round = 0; round * HeadRound < a.vocab; round++) {
     int c = round * HeadRound + threadIdx.x * VecLen;
     float v[VecLen], g[VecLen];
@@ -162,7 +163,7 @@ template <class T> DEVICE void cross_entropy(const Head<T> &a) {
     if (a.cap != 0) {
       EIGHT(i) g[i] *= cap_slope(v[i], a.cap);
     }
-    EIGHT(i) g[i] *= a.scale;
+    EIGHT(i) g[i] *= scale;
     // Gradients in BF16 overwrite the logits of round/2, so a barrier in rounds 0, 1, 2, 4, 8, … is enough.
     if (sizeof(T) < sizeof(float) && (round & (round - 1)) == 0) {
       __syncthreads();
