@@ -15,7 +15,8 @@ import (
 )
 
 // asked are the columns without which a row is none, where data.columns names them. All others may be missing.
-var asked = map[string]bool{"messages": true, "question": true, "answer": true, "prompt": true, "completion": true, "text": true}
+var asked = map[string]bool{"messages": true, "question": true, "answer": true, "prompt": true, "completion": true, "text": true,
+	"chosen": true, "rejected": true, "label": true}
 
 // of is the reading of one file. header are its columns, nil where each row has its own.
 func (x *reading) of(path string, header []string) (*reading, error) {

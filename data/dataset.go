@@ -153,6 +153,10 @@ type Batch struct {
 	CuDocs      []int32
 	Padding     []int32 // [Rows] tokens of padding at each pack's end
 	TargetCount int64   // how many of Targets are not NoTarget
+
+	// A data set leaves these alone; a job with train.loss fills them, see package model/loss.
+	Given   []float64 // by document
+	Teacher []float32 // [Rows·T]
 }
 
 // Batch fills dst with the packs of these indices in [0, Len()), in their order. An index below zero stands for a place that no sample is

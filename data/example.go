@@ -54,11 +54,19 @@ type Example struct {
 	Completion string          // of SchemaCompletion, leading space and all
 	Text       string          // of SchemaText
 	Unused     []string        // kinds of content that the row has, or its file, and the example has not, see [Report].Lost
+
+	// Rows with a [Purpose] have more.
+	Rejected    *Example        // of a pair, whose chosen answer the example itself has
+	Undesirable bool            // the answer is rated bad
+	Columns     json.RawMessage // of a prompt: the row's other columns, as an object
 }
 
 // Question splits an example for generation into a question and the answer to it. Of a chat the answer is the last turn, if
 // the assistant speaks it; ok is false where the example has no answer. prompt is set for SchemaCompletion only, msgs for chats.
 func (e Example) Question() (msgs []Message, prompt, answer string, ok bool) {
+	if e.Undesirable {
+		return nil, "", "", false
+	}
 	switch e.Schema {
 	case SchemaMessages, SchemaCompletionMessages:
 		last := len(e.Messages) - 1

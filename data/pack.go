@@ -47,6 +47,12 @@ func (p *packer) add(x encoded) error {
 			return err
 		}
 	}
+	p.append(x)
+	return nil
+}
+
+// append puts a document into the pack under way, which has room for it.
+func (p *packer) append(x encoded) {
 	p.cur.tokens = append(p.cur.tokens, x.ids...)
 	for i := range x.ids {
 		if i+1 < len(x.ids) && x.target[i+1] {
@@ -59,7 +65,6 @@ func (p *packer) add(x encoded) error {
 	p.cur.documents = append(p.cur.documents, int32(len(x.ids)))
 	p.report.Documents++
 	p.report.Tokens += int64(len(x.ids))
-	return nil
 }
 
 // flush closes the pack under way, if there is one.

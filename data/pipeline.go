@@ -42,6 +42,8 @@ type encodedRow struct {
 	format string
 	held   bool // the validation share takes it
 	x      encoded
+	unit   []encoded // in place of x, of a row with a purpose
+	prompt []byte    // its line in prompts.jsonl
 	err    error
 }
 
@@ -133,6 +135,10 @@ func (j *job) readSource(ctx context.Context, s Source, send func(*chunk) error)
 
 // encode decodes and tokenizes the lines.
 func (c *chunk) encode(enc *encoder, share float64) {
+	if c.read.purpose != "" {
+		c.encodeUnits(enc, share, c.read.purpose)
+		return
+	}
 	c.rows = make([]encodedRow, len(c.lines))
 	for i, l := range c.lines {
 		r := &c.rows[i]
@@ -202,6 +208,9 @@ func (k *collector) row(path string, r *encodedRow) error {
 	s := k.train
 	if r.held {
 		s = k.held
+	}
+	if r.unit != nil {
+		return s.addUnit(r, &k.job.spec)
 	}
 	if err := fit(r.x, s.m.SequenceLength, s.m.TooLong, &s.m.Report, s.packer.add); err != nil || s.name != trainName || k.job.mixer == nil {
 		return err

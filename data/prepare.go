@@ -40,6 +40,9 @@ type Spec struct {
 	Template  Template // parts of examples that are made of text and columns
 	Inherited bool     // Columns and Template apply only to files that have their columns, see [Spec.Inherit]
 
+	Purpose      Purpose // of rows that are no plain examples
+	AnswerTokens int     // for which a prompt has to leave room
+
 	Learn          Learn   // the turns that are trained on; "" is Answers
 	SequenceLength int     // T
 	Packing        bool    // several documents in a pack, or one
@@ -238,6 +241,9 @@ func (j *job) key(recipe int) string {
 	}
 	if len(j.spec.Template) > 0 {
 		of["template"] = j.spec.Template
+	}
+	if j.spec.Purpose != "" {
+		of["purpose"] = []any{j.spec.Purpose, j.spec.AnswerTokens}
 	}
 	if j.spec.Encoding != "" {
 		of["encoding"] = j.spec.Encoding
@@ -444,6 +450,8 @@ func (s *split) empty(share float64) error {
 		return fmt.Errorf("%s: all %s lines are bad; the first: %s", s.called, group(r.BadLines), r.BadLineErrors[0])
 	case r.Examples == 0 && share > 0 && s.name == validationName:
 		return fmt.Errorf("data.validation: a share of %g %% took none of the examples; name validation files or take more", 100*share)
+	case r.Examples > 0 && r.Lost[equalAnswers] == r.Examples:
+		return fmt.Errorf("%s: in all %s pairs the chosen answer equals the rejected one; check data.columns", s.called, group(r.Examples))
 	case r.Examples == 0:
 		return fmt.Errorf("%s: the files hold no examples", s.called)
 	case r.Dropped == r.Examples:

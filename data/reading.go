@@ -40,6 +40,7 @@ type reading struct {
 	wrapped bool              // rows are lines of a text that has paragraphs
 
 	templates templates
+	purpose   Purpose
 
 	siblings *siblings
 	unmapped bool // the spec has data.columns, which does not apply to this file
@@ -121,6 +122,9 @@ func plainColumn(name string) string {
 
 // Uses implements [source.Schema].
 func (x *reading) Uses(column string) bool {
+	if x.purpose == Prompts && !slices.Contains(media, plainColumn(column)) { // a program that gives rewards gets all
+		return true
+	}
 	if known[plainColumn(column)] || isReference(column) || x.templates.uses(column) {
 		return true
 	}
@@ -140,6 +144,9 @@ func (x *reading) Fits(columns []string) bool {
 	row := emptyRow(columns)
 	_ = x.fill(row) // its cells are empty
 	x.useReference(row)
+	if x.purpose != "" {
+		return x.fitsPurpose(x.named(row, true))
+	}
 	_, err := x.recognise(x.named(row, true))
 	return !errors.Is(err, errUnknown)
 }
@@ -247,18 +254,21 @@ func (s shape) mapping() string {
 func refuseJudged(row map[string]json.RawMessage, chosen bool) error {
 	has := func(column string) bool { _, ok := row[column]; return ok }
 	if has("label") && (!chosen || isVerdict(row["label"])) {
-		return errors.New("the row has a label: it may be an example of what not to say (unpaired preference), or a class; keep the good rows and remove the column, or teach the label, such as with --set data.columns.question=text --set data.columns.answer=label")
+		return errors.New("the row has a label: it may be an example of what not to say (unpaired preference), or a class; train on both with --set train.loss.kind=kto, keep the good rows and remove the column, or teach the label, such as with --set data.columns.question=text --set data.columns.answer=label")
 	}
 	if chosen {
 		return nil
 	}
 	for _, p := range preference {
 		if has(p) {
-			advice := ""
+			advice, kind := "", "dpo"
+			if p == "kto_tag" {
+				kind = "kto"
+			}
 			if better := betterAnswer(row); better != "" {
 				advice = "; to learn the better answer alone, choose " + better
 			}
-			return fmt.Errorf("the row has %s: this is preference data, which fine-tuning on examples cannot use%s", p, advice)
+			return fmt.Errorf("the row has %s: this is preference data, which fine-tuning on examples cannot use; train on it with --set train.loss.kind=%s%s", p, kind, advice)
 		}
 	}
 	return nil

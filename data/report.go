@@ -88,6 +88,8 @@ var advice = map[string]string{
 	ownAnswers:   `are trained on a model's own answers, wrong ones too, because data.columns names "answer" of a table of skein eval --save; without that setting "right answer" is trained on`,
 	fromHeldOut:  "were made of held-out rows (column " + OriginColumn + "), on which this model will score too well; skein data add takes those rows out of the validation data",
 	ownColumns:   "are in files that lack the columns of data.columns, and are read by their own column names",
+	equalAnswers: "are pairs whose answers are equal; they are left out",
+	longPrompt:   "have a prompt that fills its half of a sequence, and are left out; raise data.sequenceLength",
 	"start":      "begin their answer inside a word of the question, so that its first letters are not trained on; end the question where a word ends",
 }
 

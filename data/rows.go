@@ -42,6 +42,9 @@ func (x *reading) example(line []byte) (Example, error) {
 	}
 	evaluated := x.useReference(row)
 	row = x.named(row, false)
+	if x.purpose != "" {
+		return x.forPurpose(row, system)
+	}
 	if evaluated && row["answer"] == nil {
 		return Example{}, emptyCell(ReferenceColumn)
 	}

@@ -28,6 +28,7 @@ type Shown struct {
 	InLoss  []bool   // for each token, whether it is a target
 	TooLong bool     // it is longer than a sequence
 	Lost    []string // content of the row that is not in the tokens, in words
+	Side    string   // of a row with a purpose: chosen, rejected, good or bad
 	Err     error    // instead of all that: the row cannot be read
 }
 
@@ -87,7 +88,7 @@ func Show(ctx context.Context, fsys vfs.FS, spec Spec, validation bool, n int, e
 				}
 			}
 			shown[e.Format]++
-			rows = append(rows, row)
+			rows = append(rows, row.sides(e, encode, spec.Purpose)...)
 			return shown[e.Format] < n, nil
 		})
 		if err != nil {
@@ -131,4 +132,18 @@ func (f *Recognised) describe(read *reading, e Example) {
 		}
 		f.Columns = append(f.Columns, fmt.Sprintf("%s: %s", ours, name))
 	}
+}
+
+// sides is a row as a loss on preferences reads it: a pair has two.
+func (row Shown) sides(e Example, c *encoder, purpose Purpose) []Shown {
+	switch {
+	case row.Err != nil:
+	case purpose == Ratings:
+		row.Side = map[bool]string{false: "good", true: "bad"}[e.Undesirable]
+	case purpose == Pairs:
+		x, err := c.encode(*e.Rejected)
+		row.Side = "chosen"
+		return []Shown{row, {File: row.File, Line: row.Line, Side: "rejected", IDs: x.ids, InLoss: x.target, Err: err}}
+	}
+	return []Shown{row}
 }

@@ -99,7 +99,8 @@ type templates struct {
 func templatedColumn(part string) string { return "data.template." + part }
 
 // reading is the reading of the spec's rows. Templates that [Mapping.Validate] refuses are left out.
-func (s *Spec) reading() *reading {
+func (s *Spec) reading() (x *reading) {
+	defer func() { x.purpose = s.Purpose }()
 	if len(s.Template) == 0 {
 		return newReading(s.Columns, s.Roles)
 	}
@@ -117,7 +118,7 @@ func (s *Spec) reading() *reading {
 			all.parts[part], columns[part] = t, templatedColumn(part)
 		}
 	}
-	x := newReading(columns, s.Roles)
+	x = newReading(columns, s.Roles)
 	x.templates, x.found.awaited = all, append(x.found.awaited, named...)
 	return x
 }
@@ -125,7 +126,7 @@ func (s *Spec) reading() *reading {
 // own is the reading of rows by their own column names. They still get the system message.
 func (x *reading) own() *reading {
 	own := newReading(nil, nil)
-	own.roles, own.templates.system = x.roles, x.templates.system
+	own.roles, own.templates.system, own.purpose = x.roles, x.templates.system, x.purpose
 	return own
 }
 

@@ -25,6 +25,9 @@ const fileRecords = 2048
 
 // writer streams packs into the files of a data set. Its memory is one record, whatever the size of the data.
 type writer struct {
+	tasksFile vfs.File
+	tasks     *bufio.Writer // of tasksFile; nil: it is not open
+
 	fsys    vfs.FS
 	dir     string
 	m       *Manifest
@@ -107,7 +110,7 @@ func (w *writer) finish() error {
 	if err := w.flush(); err != nil {
 		return err
 	}
-	if err := w.closeFile(); err != nil {
+	if err := errors.Join(w.closeFile(), w.closeTasks()); err != nil {
 		return err
 	}
 	w.m.ContentHash = rootHash(w.m.SequenceLength, w.m.Report.Packs, w.leaves.Sum(nil))
@@ -126,6 +129,7 @@ func (w *writer) finish() error {
 
 // release frees memory and the open file; the caller removes the folder unless finish succeeded.
 func (w *writer) release() {
+	_ = w.closeTasks() // the folder is removed
 	w.builder.release()
 	if w.file != nil {
 		w.file.f.Close() // the folder is being thrown away
