@@ -15,6 +15,9 @@ import (
 // The encoding of a vote is part of docs/formats/ring.md.
 const voteFixed = 48
 
+// VoteSums is how many numbers [Vote].Sums has, if it has any.
+const VoteSums = 10
+
 func appendVote(b []byte, v Vote) []byte {
 	le := binary.LittleEndian
 	b = le.AppendUint64(b, uint64(v.Step))
@@ -32,6 +35,9 @@ func appendVote(b []byte, v Vote) []byte {
 	for _, x := range v.SqNorms {
 		b = le.AppendUint64(b, math.Float64bits(x))
 	}
+	for _, x := range v.Sums {
+		b = le.AppendUint64(b, math.Float64bits(x))
+	}
 	return b
 }
 
@@ -41,8 +47,12 @@ var errVote = errors.New("not a vote")
 // decodeVote reads a vote. The norms are written to norms.
 func decodeVote(b []byte, norms []float64) (Vote, error) {
 	le := binary.LittleEndian
-	if len(b) < voteFixed || b[26] > 1 || Requests(b[27])&^requestsAll != 0 ||
-		uint64(len(b)-voteFixed) != 8*uint64(le.Uint32(b[28:])) || int64(le.Uint64(b[32:])) < 0 || int64(le.Uint64(b[40:])) < 0 {
+	if len(b) < voteFixed {
+		return Vote{}, fmt.Errorf("%w: %d bytes", errVote, len(b))
+	}
+	buckets := int64(le.Uint32(b[28:]))
+	if rest := int64(len(b)-voteFixed) - 8*buckets; rest != 0 && rest != 8*VoteSums || b[26] > 1 || Requests(b[27])&^requestsAll != 0 ||
+		int64(le.Uint64(b[32:])) < 0 || int64(le.Uint64(b[40:])) < 0 {
 		return Vote{}, fmt.Errorf("%w: %d bytes", errVote, len(b))
 	}
 	v := Vote{
@@ -51,7 +61,11 @@ func decodeVote(b []byte, norms []float64) (Vote, error) {
 		Data: time.Duration(le.Uint64(b[32:])), Compute: time.Duration(le.Uint64(b[40:])),
 	}
 	for p := b[voteFixed:]; len(p) > 0; p = p[8:] {
-		v.SqNorms = append(v.SqNorms, math.Float64frombits(le.Uint64(p)))
+		if x := math.Float64frombits(le.Uint64(p)); int64(len(v.SqNorms)) < buckets {
+			v.SqNorms = append(v.SqNorms, x)
+		} else {
+			v.Sums = append(v.Sums, x)
+		}
 	}
 	return v, nil
 }
@@ -141,7 +155,7 @@ func (l *Link) decideLocked(ctx context.Context) (Decision, error) {
 // vote counts a vote on the worker of rank 0, and passes it on on other workers.
 func (r *receiver) vote(h *header) error {
 	l := r.l
-	if int64(h.Length) > voteFixed+8*int64(l.c.Table.Buckets()) || int(h.Piece) >= l.c.Table.WorldSize() || l.hosted[h.Piece] {
+	if int64(h.Length) > voteFixed+8*int64(l.c.Table.Buckets()+VoteSums) || int(h.Piece) >= l.c.Table.WorldSize() || l.hosted[h.Piece] {
 		return outOfPlace(h, "%d bytes", h.Length)
 	}
 	b := make([]byte, h.Length)

@@ -41,6 +41,8 @@ type Vote struct {
 	// Data and Compute are how long the rank waited for its samples, and how long it computed. No decision depends on
 	// them; the worker of rank 0 finds slow ranks with them.
 	Data, Compute time.Duration
+	// Sums are what a loss on preferences or rewards has counted, for people: none, or VoteSums numbers.
+	Sums []float64
 }
 
 // Rule is the settings on which a decision depends besides the votes. The job fixes all of them.

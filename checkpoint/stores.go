@@ -84,7 +84,7 @@ func Contents(fsys vfs.FS, dir string) (bytes int64, whole bool, err error) {
 // describes the model, which has no weights.
 func writtenByJob(fsys vfs.FS, dir, name string) bool {
 	if name != ModelName {
-		return name == LineageName || name == LockName || name == AnswersName || name == TrackingName
+		return name == LineageName || name == LockName || name == AnswersName || name == TrackingName || name == RolloutsName || name == RewardsName
 	}
 	files, err := fsys.ReadDir(filepath.Join(dir, name))
 	return err == nil && !slices.ContainsFunc(files, func(file string) bool {
@@ -103,3 +103,10 @@ func bytesIn(fsys vfs.FS, dir string) (bytes int64) {
 	}
 	return bytes
 }
+
+// What a job with train.loss keeps in its store, see docs/formats/rollouts.md.
+const (
+	ReferenceName = "reference.bin"
+	RolloutsName  = "rollouts"
+	RewardsName   = "rewards"
+)

@@ -40,13 +40,16 @@ func NewSubmission(job *jobspec.Job) (*Submission, error) {
 	j.Data.Validation.Paths = slices.Clone(j.Data.Validation.Paths)
 	j.Data.Replay.From = slices.Clone(j.Data.Replay.From)
 	var errs []error
-	if name := j.Model.Base; hub.Model(name, j.Path) != "" && !hub.Named(name) && !filepath.IsAbs(name) {
-		folder, err := filepath.Abs(j.Path("."))
-		j.Model.Base, errs = hub.Sent(folder, name), append(errs, err)
+	models := []*string{&j.Model.Base, &j.Train.Loss.Reference}
+	for _, p := range models {
+		if name := *p; name != "" && hub.Model(name, j.Path) != "" && !hub.Named(name) && !filepath.IsAbs(name) {
+			folder, err := filepath.Abs(j.Path("."))
+			*p, errs = hub.Sent(folder, name), append(errs, err)
+		}
 	}
 	for _, p := range paths(&j) {
 		*p = j.Path(*p)
-		if *p == "" || elsewhere(*p) || p == &j.Model.Base && ofHub(*p) {
+		if *p == "" || elsewhere(*p) || slices.Contains(models, p) && ofHub(*p) {
 			continue
 		}
 		absolute, err := filepath.Abs(*p)
@@ -67,7 +70,7 @@ func elsewhere(name string) bool { return hub.Named(name) || strings.Contains(na
 
 // paths are the places of a job that name files.
 func paths(j *jobspec.Job) []*string {
-	list := []*string{&j.Model.Base, &j.Checkpoint.Store, &j.Output.Export, &j.Output.TensorBoard}
+	list := []*string{&j.Model.Base, &j.Checkpoint.Store, &j.Output.Export, &j.Output.TensorBoard, &j.Train.Loss.Reference}
 	if j.Data.TemplateIsFile() {
 		list = append(list, &j.Data.ChatTemplate)
 	}
@@ -92,6 +95,11 @@ func (s *Submission) Upload(ctx context.Context, fsys vfs.FS, say func(text stri
 	var err error
 	if j.Model.Base, err = up.model(j.Model.Base); err != nil {
 		return fmt.Errorf("model.base: %w", err)
+	}
+	if reference := &j.Train.Loss.Reference; *reference != "" {
+		if *reference, err = up.model(*reference); err != nil {
+			return fmt.Errorf("train.loss.reference: %w", err)
+		}
 	}
 	if j.Data.TemplateIsFile() && !up.stays(j.Data.ChatTemplate) {
 		if j.Data.ChatTemplate, err = up.file(j.Data.ChatTemplate); err != nil {

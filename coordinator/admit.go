@@ -52,11 +52,12 @@ func checkPaths(j *jobspec.Job) error {
 	paths := map[string][]string{
 		"model.base": {j.Model.Base}, "data.train": j.Data.Train, "data.validation": j.Data.Validation.Paths, "data.replay.from": j.Data.Replay.From,
 		"checkpoint.store": {j.Checkpoint.Store}, "output.export": {j.Output.Export}, "output.tensorboard": {j.Output.TensorBoard},
+		"train.loss.reference": {j.Train.Loss.Reference},
 	}
 	if j.Data.TemplateIsFile() {
 		paths["data.chatTemplate"] = []string{j.Data.ChatTemplate}
 	}
-	for _, key := range []string{"model.base", "data.chatTemplate", "data.train", "data.validation", "data.replay.from", "checkpoint.store", "output.export", "output.tensorboard"} {
+	for _, key := range []string{"model.base", "data.chatTemplate", "data.train", "data.validation", "data.replay.from", "train.loss.reference", "checkpoint.store", "output.export", "output.tensorboard"} {
 		for _, p := range paths[key] {
 			if len(p) > pathBytesMax {
 				return status.Errorf(codes.InvalidArgument, "%s: a path of %d bytes; %d is the most", key, len(p), pathBytesMax)

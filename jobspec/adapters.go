@@ -98,6 +98,7 @@ func (c *checker) entries(j *Job) {
 	c.that(len(j.Adapter.AlsoTrain) == 0, "adapter.alsoTrain", "changes the model, which all adapters of a list share; train such an adapter in a job of its own")
 	c.that(len(j.Adapter.TrainTokens) == 0, "adapter.trainTokens", "changes the model, which all adapters of a list share; train such an adapter in a job of its own")
 	c.that(j.Data.ChatTemplate == "", "data.chatTemplate", "changes the model, which all adapters of a list share; train such an adapter in a job of its own")
+	c.that(!j.Train.Loss.Enabled(), "train.loss", "is for one adapter at a time; train each in a job of its own")
 	named := map[string]bool{}
 	for i, e := range j.Adapters {
 		at := entryPath(e.Name, i)

@@ -56,6 +56,7 @@ func (j *Job) EnsureDefaults() {
 		j.Method = MethodLoRA
 	}
 	setDefault(&j.Method, MethodFull)
+	j.ensureLossDefaults()
 	j.Adapter.AlsoTrain = separated(j.Adapter.AlsoTrain)
 	switch j.Method {
 	case MethodLoRA:

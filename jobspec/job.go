@@ -141,6 +141,9 @@ type Columns struct {
 	Prompt     string `json:"prompt,omitempty" doc:"column with a prompt, which is masked from the loss"`
 	Completion string `json:"completion,omitempty" doc:"column with the prompt's completion, which is trained on; no chat template is applied"`
 	Text       string `json:"text,omitempty" doc:"column with plain text, all of which is trained on"`
+	Chosen     string `json:"chosen,omitempty" doc:"with train.loss: column with the better answer of a pair"`
+	Rejected   string `json:"rejected,omitempty" doc:"with train.loss: column with the worse answer of a pair"`
+	Label      string `json:"label,omitempty" doc:"with train.loss kto: column that says whether the answer is good"`
 }
 
 // Roles has the names of the speakers in the data's chats, if they are not the usual ones (user, human; assistant,
@@ -179,6 +182,7 @@ type Train struct { // lists are pointers: a Train can be compared
 	Precision               Precision               `json:"precision" doc:"bf16 (with fp32 master weights and accumulation), fp32, or high: fp32 matmuls emulated by three in bf16, on kernels that end with -high"`
 	NumericClass            string                  `json:"numericClass" doc:"auto, or the kernels to pin, as skein doctor lists them: amx-bf16, avx512, avx2, generic and others"`
 	ActivationCheckpointing ActivationCheckpointing `json:"activationCheckpointing" doc:"none; selective: recompute each layer's first MLP matmul; full: keep only each layer's input. Trades time for memory; does not affect the result"`
+	Loss                    Loss                    `json:"loss,omitzero"`
 	Optimizer               Optimizer               `json:"optimizer"`
 	Schedule                Schedule                `json:"schedule"`
 	Seed                    uint64                  `json:"seed" doc:"seed of all randomness"`

@@ -25,6 +25,9 @@ func (r *Resolved) MeasureCost(sequences int64) float64 {
 	if r.Job.Method != MethodFull {
 		forward = 1. / 2 // the backward computes no gradients of the model's own weights
 	}
+	if r.Job.Train.Loss.Samples() { // sampling takes most of the time of both
+		forward = 2. / 3
+	}
 	return forward * float64(sequences) / float64(r.Job.Train.GlobalBatch)
 }
 

@@ -81,6 +81,7 @@ func TestTheExampleNamesEveryKeyThereIs(t *testing.T) {
 	d := decoder{sources: map[string]string{}}
 	d.document("job.yaml", []byte(pronounce(t)), j)
 	d.document("adapter.yaml", []byte(testFile(t, "adapter.yaml")), j)
+	d.document("loss.yaml", []byte(testFile(t, "loss.yaml")), j)
 	d.document("part.yaml", []byte("train: {freeze: [embedding, layers 0-19], only: biases}\nadapter: {virtualTokens: 20}\ndata: {replay: {share: 0.1, from: general.txt, ask: true, texts: 50}}\nresources: {offload: true, disk: 40GiB}"), j)
 	for _, k := range Keys() {
 		if _, given := d.sources[k.Path]; !given && k.Path != "train.epochs" {

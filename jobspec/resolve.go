@@ -66,6 +66,9 @@ type Facts struct {
 	// NF4 says that the model's files have its matrices in four bits. An adapter's job without model.quantize keeps them so.
 	NF4 bool
 
+	// LossHash is the hash of what train.loss reads beside the sequences: the prompts, or a reference of its own.
+	LossHash string
+
 	HeldOut        int64 // number of held-out sequences
 	HeldOutTargets int64 // number of tokens in them that have a loss
 }
@@ -78,6 +81,7 @@ type Resolved struct {
 	ModelHash string `json:"modelHash"`
 	DataHash  string `json:"dataHash"`
 	Sequences int64  `json:"sequences"`
+	LossHash  string `json:"lossHash,omitempty"` // see [Facts]
 
 	// Revisions maps names on the hub, such as "models/Qwen/Qwen3-0.6B", to the commits for which they stood. So a
 	// job that continues reads the same bytes.
@@ -91,9 +95,9 @@ type Resolved struct {
 
 // Resolve sets all values that the job left open. The job must be valid.
 func (j *Job) Resolve(f Facts) (*Resolved, error) {
-	if f.Sequences < int64(j.Train.GlobalBatch) {
+	if f.Sequences < int64(j.Train.StepSamples()) {
 		return nil, fmt.Errorf("data.train: %d sequences are fewer than one global batch of %d; give more data, shorter sequences (--set data.sequenceLength=N) or a smaller batch (--set train.globalBatch=%d)",
-			f.Sequences, j.Train.GlobalBatch, max(f.Sequences, 1))
+			f.Sequences, j.Train.StepSamples(), max(f.Sequences, 1)*int64(max(1, j.Train.Loss.Group)))
 	}
 	perRank := j.Train.GlobalBatch / j.Cluster.WorldSize
 	if f.MicroBatch < 1 || perRank%f.MicroBatch != 0 {
@@ -102,7 +106,7 @@ func (j *Job) Resolve(f Facts) (*Resolved, error) {
 	if group := j.Train.Group(); f.MicroBatch%group != 0 {
 		return nil, fmt.Errorf("train.microBatch: %d is no multiple of train.gradientGroup %d", f.MicroBatch, group)
 	}
-	r := &Resolved{Version: j.Train.Schedule.version(), Job: *j, ModelHash: f.ModelHash, DataHash: f.DataHash, Sequences: f.Sequences}
+	r := &Resolved{Version: j.Train.Schedule.version(), Job: *j, ModelHash: f.ModelHash, DataHash: f.DataHash, Sequences: f.Sequences, LossHash: f.LossHash}
 	if f := j.fetched; f != nil {
 		r.Revisions = f.Revisions
 		r.Job.Model.Base, r.Job.Data.Train, r.Job.Data.Validation.Paths = f.asked.Model.Base, f.asked.Data.Train, f.asked.Data.Validation.Paths
@@ -113,7 +117,7 @@ func (j *Job) Resolve(f Facts) (*Resolved, error) {
 	t := &r.Job.Train
 	t.MicroBatch, t.NumericClass = MicroBatch(f.MicroBatch), f.NumericClass
 	if t.Steps == 0 {
-		total, batch := r.Samples(), int64(t.GlobalBatch)
+		total, batch := r.Samples(), int64(t.StepSamples())
 		if total > stepsMax*batch {
 			return nil, fmt.Errorf("train.epochs: %g epochs of %d sequences are more than %d steps; give fewer", t.Epochs, f.Sequences, stepsMax)
 		}
@@ -148,7 +152,7 @@ func (j *Job) resolveModel(f Facts) {
 func (r *Resolved) Facts() Facts {
 	j := r.Job
 	return Facts{
-		ModelHash: r.ModelHash, DataHash: r.DataHash, Sequences: r.Sequences, HeldOut: r.HeldOut, HeldOutTargets: r.HeldOutTargets,
+		ModelHash: r.ModelHash, DataHash: r.DataHash, Sequences: r.Sequences, LossHash: r.LossHash, HeldOut: r.HeldOut, HeldOutTargets: r.HeldOutTargets,
 		NumericClass: j.Train.NumericClass, MicroBatch: int(j.Train.MicroBatch),
 		TrainTokens: &j.Adapter.TrainTokens, AlsoTrain: &j.Adapter.AlsoTrain, NF4: j.Model.NF4(),
 	}
@@ -201,6 +205,7 @@ type Term struct{ Path, Value string }
 const (
 	termModel = "model (hash of the weights)"
 	termData  = "data (hash of the training sequences)"
+	termLoss  = "train.loss (hash of its prompts or its reference)"
 	TermClass = "train.numericClass"
 )
 
@@ -244,7 +249,7 @@ func (r *Resolved) Arithmetic() []Term {
 	if j.Method.Adapts() && j.Model.NF4() {
 		terms = append(terms, Term{"model.quantize", j.Model.Quantize})
 	}
-	return append(terms, t.termsGiven()...)
+	return slices.Concat(terms, t.termsGiven(), t.Loss.terms(r.LossHash))
 }
 
 // termsGiven lists settings of which each is a term only where it has an effect, so that other jobs keep their hash.
@@ -334,11 +339,13 @@ func (d Difference) String() string {
 
 // Asked tells whether the difference is in the job file itself. Other settings depend on files and on the machine.
 func (d Difference) Asked() bool {
-	return !slices.Contains([]string{"version", termModel, termData, TermClass}, d.Path)
+	return !slices.Contains([]string{"version", termModel, termData, termLoss, TermClass}, d.Path)
 }
 
 // OfFiles tells whether the difference is in the model or the data.
-func (d Difference) OfFiles() bool { return d.Path == termModel || d.Path == termData }
+func (d Difference) OfFiles() bool {
+	return d.Path == termModel || d.Path == termData || d.Path == termLoss
+}
 
 // Differences lists the settings that give this job other bits than saved.
 func (r *Resolved) Differences(saved *Resolved) []Difference {

@@ -130,6 +130,7 @@ var elsewhere = map[string]string{
 	"userslora": "adapter.rankStabilized", "loradropout": "adapter.dropout", "residpdrop": "train.dropout", "hiddendropout": "train.dropout", "labelsmoothingfactor": "train.labelSmoothing", "earlystoppingpatience": "train.stopEarly.patience", "earlystoppingthreshold": "train.stopEarly.leastGain",
 	"model": "model.base", "modelname": "model.base", "modelnameorpath": "model.base", "data": "data.train", "datasetname": "data.train", "datasetpath": "data.train",
 	"trainfile": "data.train", "validationfile": "data.validation", "evaldataset": "data.validation", "valsetsize": "data.validation", "testsize": "data.validation",
+	"desirableweight": "train.loss.goodWeight", "undesirableweight": "train.loss.badWeight", "numgenerations": "train.loss.group", "maxcompletionlength": "train.loss.maxNewTokens", "losstype": "train.loss.kind",
 	"gradientaccumulationsteps": "train.globalBatch", "loadin4bit": "model.quantize", "lorarank": "adapter.rank",
 	"earlystopping": "train.stopEarly.metric", "metricforbestmodel": "train.stopEarly.metric", "loadbestmodelatend": "output.best",
 }

@@ -134,7 +134,7 @@ func putSetting(m *yaml.Node, path []string, value *yaml.Node) {
 }
 
 // inputKeys are the keys whose values may name files to be read, and the sections that hold them.
-var inputKeys = []string{"model", "model.base", "data", "data.train", "data.validation", "data.replay", "data.replay.from", "data.chatTemplate"}
+var inputKeys = []string{"model", "model.base", "data", "data.train", "data.validation", "data.replay", "data.replay.from", "train", "train.loss", "train.loss.reference", "data.chatTemplate"}
 
 // MapInputs returns a setting, such as "data.validation=held.jsonl", with to(path) in place of each value that may be the path of
 // a model or of data. Other settings stay as they are.

@@ -81,7 +81,7 @@ func TestABadSweepIsRefusedWithItsLineAndWhatToDo(t *testing.T) {
 		"{keys: {adapter.rank: [8]}}":                              "has one value",
 		"{keys: {data.validation: [2%, 5%]}}":                      "is what trials are compared on",
 		"{keys: {lr: [1, 2]}}":                                     "did you mean train.optimizer.learningRate?",
-		"{keys: {train.steps: [8, many]}}":                        "sweep.keys.train.steps: must be a whole number",
+		"{keys: {train.steps: [8, many]}}":                         "sweep.keys.train.steps: must be a whole number",
 		"{keys: {adapter.dropout: {min: 0, max: 1}}}":              "sweep.keys.adapter.dropout: is 1; it must be",
 		"{keys: {adapter.alpha: {min: 8, max: 4}}}":                "min must be below max",
 		"{keys: {adapter.alpha: {min: 0, max: 4, scale: log}}}":    "min must be more than 0",

@@ -59,6 +59,7 @@ func (j *Job) Validate() error {
 	c.that(!ownerless.MatchString(j.Model.Base), "model.base", "%q names a revision, but not whose model it is; write OWNER/NAME@REVISION, or ./%s for a folder", j.Model.Base, j.Model.Base)
 	c.data(&j.Data)
 	c.train(j)
+	c.loss(j)
 	c.cluster(&j.Cluster)
 	c.eval(j)
 	c.stopEarly(j)

@@ -202,7 +202,11 @@ func (h *clusterRun) openJob(ctx context.Context) error {
 		h.closers = append(h.closers, func() error { h.Streams.Remove(h.Spec.DataHash); return h.served.Close() })
 	}
 	h.samples = &feed{}
-	if h.tr, err = trainer.NewIdle(h.Device, h.Config, h.samples); err != nil {
+	samples, err := h.trainingSamples(h.samples)
+	if err != nil {
+		return err
+	}
+	if h.tr, err = trainer.NewIdle(h.Device, h.Config, samples); err != nil {
 		return fmt.Errorf("%w: %w", admit.ErrUnreachable, err)
 	}
 	h.closers = append(h.closers, func() error { h.tr.Close(); return nil })

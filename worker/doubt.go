@@ -3,7 +3,7 @@ package worker
 // watchLoss names a training that diverges, at the step by which it has.
 func (r *run) watchLoss() {
 	c := &r.evalHistory.climb
-	if r.store.Climb(c); c.Step == 0 || c.Step != r.tr.StepsDone() || r.mute {
+	if r.store.Climb(c); c.Step == 0 || c.Step != r.tr.StepsDone() || r.mute || r.rollouts != nil {
 		return
 	}
 	rate := r.Spec.Job.Train.Optimizer.LearningRate

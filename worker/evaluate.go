@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/skein-ml/skein/data"
-	"github.com/skein-ml/skein/eval"
 	"github.com/skein-ml/skein/internal/console"
+	"github.com/skein-ml/skein/model/loss"
 	"github.com/skein-ml/skein/worker/inference"
 	"github.com/skein-ml/skein/worker/measure"
 	"github.com/skein-ml/skein/worker/pretrained"
@@ -32,25 +32,18 @@ func (r *run) evaluate(ctx context.Context, t measure.Team, full bool) error {
 	} else if full {
 		emit, keep = r.keepingAnswers(emit)
 	}
-	m, stream, hooks, err := r.tr.Model(ctx)
+	x, err := r.model(ctx)
 	if err != nil {
 		return err
 	}
-	x := inference.Model{Transformer: m, Stream: stream, Hooks: hooks, Language: r.Language, Rows: r.Config.Batch.Micro, SeqLen: r.Config.Batch.SeqLen}
 	asks := t
 	if r.tr.OnDemand() { // all workers have to run the model equally often, and answers differ in length: so each worker answers all questions
 		asks, x.OneByOne = measure.Alone{}, r.oneByOne
 	}
 	var qs, prompts []inference.Question
-	var held eval.Result
-	if r.Validation != nil {
-		data := x.HeldOut(r.Device, r.Validation)
-		if data.OnDemand, data.ByDocument = r.tr.OnDemand(), r.until > 0; !r.mute {
-			data.Say = r.Note
-		}
-		if held, err = r.evaluation.HeldOut(ctx, t, data); err != nil {
-			return err
-		}
+	ev, err := r.heldOut(ctx, t, x)
+	if err != nil {
+		return err
 	}
 	show := 0
 	if full {
@@ -71,7 +64,6 @@ func (r *run) evaluate(ctx context.Context, t measure.Team, full bool) error {
 	// The results are noted at the very end: an interrupted evaluation is repeated, and a step that has a loss is not
 	// measured again.
 	if r.Validation != nil {
-		ev := console.Evaluated{Step: step, Loss: held.Loss, Targets: held.Targets}
 		exactMatch := asked && job.Eval.ExactMatch > 0
 		again := r.store.HasResult(step, publish.LossName) && (!exactMatch || r.store.HasResult(step, publish.ExactName))
 		if exactMatch {
@@ -80,8 +72,8 @@ func (r *run) evaluate(ctx context.Context, t measure.Team, full bool) error {
 			r.store.SetResult(step, publish.ExactName, float64(exact))
 			r.store.SetResult(step, publish.AskedName, float64(len(qs)))
 		}
-		r.store.SetResult(step, publish.LossName, held.Loss)
-		r.noteScoreIfNeeded(held.Loss)
+		r.store.SetResult(step, publish.LossName, ev.Loss)
+		r.noteScoreIfNeeded(ev.Loss)
 		if r.compare(&ev); again { // it was told when the job ended early; what follows are the answers
 			emit = func(console.Event) {}
 		}
@@ -116,4 +108,24 @@ func (r *run) prompts() ([]inference.Question, error) {
 		qs = append(qs, inference.Question{Text: p, IDs: ids})
 	}
 	return qs, nil
+}
+
+// heldOut measures the job's loss on its held-out data, if it has any.
+func (r *run) heldOut(ctx context.Context, t measure.Team, x inference.Model) (console.Evaluated, error) {
+	ev := console.Evaluated{Step: r.tr.StepsDone()}
+	if r.Validation == nil {
+		return ev, nil
+	}
+	if l := r.Config.Loss; l != nil {
+		sums, err := r.heldOutObjective(ctx, t, x)
+		ev.Loss, ev.Targets, ev.Figures = sums.Mean(), int64(sums[loss.Items]), l.Figures(sums)
+		return ev, err
+	}
+	data := x.HeldOut(r.Device, r.Validation)
+	if data.OnDemand, data.ByDocument = r.tr.OnDemand(), r.until > 0; !r.mute {
+		data.Say = r.Note
+	}
+	held, err := r.evaluation.HeldOut(ctx, t, data)
+	ev.Loss, ev.Targets = held.Loss, held.Targets
+	return ev, err
 }

@@ -109,7 +109,14 @@ func (r *localRun) train(ctx context.Context) (Outcome, error) {
 	if r.base != nil {
 		open = r.base.New
 	}
-	tr, err := open(r.Config, r.ResolvedJob.Train)
+	if err := r.ComputeReference(ctx, r.Env); err != nil {
+		return Outcome{}, r.stopped(ctx, err)
+	}
+	samples, err := r.trainingSamples(r.ResolvedJob.Train)
+	if err != nil {
+		return Outcome{}, err
+	}
+	tr, err := open(r.Config, samples)
 	if err != nil {
 		return Outcome{}, err
 	}
@@ -177,7 +184,7 @@ func (r *localRun) makeUp(ctx context.Context) error {
 }
 
 func (r *localRun) take(ctx context.Context) (allreduce.Decision, error) {
-	res, err := r.tr.Step(ctx)
+	res, err := r.step(ctx, measure.Alone{})
 	if err != nil {
 		return allreduce.Decision{}, err
 	}
@@ -185,6 +192,7 @@ func (r *localRun) take(ctx context.Context) (allreduce.Decision, error) {
 	r.pace.add(res.Timing.Total(), res.Tokens)
 	r.store.Decided(res.Decision)
 	r.Tell(r.stepped(res, res.Tokens))
+	r.watchFigures(res.Figures)
 	return res.Decision, nil
 }
 

@@ -98,6 +98,12 @@ func (r *run) prepared(ctx context.Context) (Preparation, error) {
 	if err := r.KeepData(ctx, r.FS, r.dir); err != nil {
 		return Preparation{}, vfs.AdviseOnSpace(err)
 	}
+	if err := r.ComputeReference(ctx, r.Env); err != nil {
+		return Preparation{}, err
+	}
+	if err := r.KeepReference(r.FS, r.dir); err != nil {
+		return Preparation{}, err
+	}
 	if err := r.KeepBase(r.FS, r.dir); err != nil {
 		return Preparation{}, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/skein-ml/skein/worker/admit"
 	"github.com/skein-ml/skein/worker/measure"
 	"github.com/skein-ml/skein/worker/publish"
+	"github.com/skein-ml/skein/worker/rollout"
 	"github.com/skein-ml/skein/worker/trainer"
 )
 
@@ -37,6 +38,8 @@ type run struct {
 	pace        pace
 	evaluation  measure.Evaluation // measurements of the step that was evaluated last, as far as they have come
 	evalHistory evalHistory
+	rollouts    *rollout.Sampler // nil: the job's loss needs no sampled answers
+	figures     figureHistory
 	mute        bool   // another worker reports the job's events
 	label       string // name of the job in a cluster; "": that of its file
 	older       bool   // a worker of the generation is of an older release, see older.go
@@ -62,7 +65,9 @@ func (r *run) stepped(res trainer.Result, tokens int64) console.Step {
 		Targets: d.Tokens, Tokens: tokens, TokensPerSecond: r.pace.tokensPerSecond(),
 		Seconds: res.Timing.Total().Seconds(), ETASeconds: r.pace.eta(r.Steps - d.Step).Seconds(),
 	}
-	if d.Action == allreduce.Skip {
+	if d.Action == allreduce.Apply {
+		ev.Figures = res.Figures
+	} else {
 		ev.Skipped = d.String()
 		ev.Skipped += whereNotFinite(res)
 	}

@@ -48,6 +48,9 @@ func (f *feed) Batch(ctx context.Context, indices []int64, dst *data.Batch) erro
 
 // follow has the samples of the coming steps fetched ahead.
 func (h *clusterRun) follow() error {
+	if h.rollouts != nil { // their prompts are read from the job's folder
+		return nil
+	}
 	return h.samples.Follow(stream.Plan{
 		Order: h.Config.Order, Places: stream.RankPlaces(h.Config.Placement.Ranks(h.self), h.Config.Batch.Global, h.Config.WorldSize),
 	}, h.tr.StepsDone()+1)

@@ -117,7 +117,7 @@ func (h *clusterRun) take(ctx context.Context) (allreduce.Decision, error) {
 	} else if due(before+1, int64(every.Steps)) {
 		h.saver.Ask()
 	}
-	res, err := h.tr.Step(ctx)
+	res, err := h.step(ctx, h.team())
 	if err != nil {
 		h.spent.lap(&h.spent.unfinished)
 		h.finished(before) // the link may have broken after the step was taken
@@ -133,6 +133,7 @@ func (h *clusterRun) take(ctx context.Context) (allreduce.Decision, error) {
 	h.pace.add(res.Timing.Total(), tokens)
 	h.saver.Blocked(res.Timing.Hold)
 	h.progress(res, tokens)
+	h.watchFigures(res.Figures)
 	h.noteNotFinite(res)
 	if err := h.hearMeasured(ctx); err != nil {
 		return d, err

@@ -102,3 +102,11 @@ func (r ring) Gather(ctx context.Context, own []byte) ([][]byte, error) {
 	}
 	return blobs, nil
 }
+
+// team is the workers of the generation.
+func (h *clusterRun) team() measure.Team {
+	if h.link == nil {
+		return measure.Alone{}
+	}
+	return ring{h}
+}

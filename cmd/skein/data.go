@@ -38,7 +38,7 @@ func newData(std streams, eng engine) *cobra.Command {
 		Args:    args(),
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(newShow(std), newCheck(std, eng), newReview(std, eng), newFix(std, eng), newAdd(std), newDataLog(std), newPrepare(std))
+	c.AddCommand(newShow(std), newCheck(std, eng), newReview(std, eng), newFix(std, eng), newAdd(std), newDataLog(std), newAnswer(std), newPrepare(std))
 	return c
 }
 

@@ -27,6 +27,7 @@ type shownRow struct {
 	InLoss  int         `json:"learnt"`
 	Text    []shownText `json:"text,omitempty"` // as the model sees it
 	TooLong bool        `json:"tooLong,omitempty"`
+	Side    string      `json:"side,omitempty"` // of preference data: chosen, rejected, good or bad
 	Lost    []string    `json:"lost,omitempty"` // content of the row that the model does not see
 	Error   string      `json:"error,omitempty"`
 }
@@ -123,7 +124,7 @@ func runShow(ctx context.Context, std streams, job *jobspec.Job, validation bool
 	r := shownData{Files: files}
 	failed := 0
 	for _, row := range shown {
-		s := shownRow{File: row.File, Line: row.Line, Tokens: len(row.IDs), TooLong: row.TooLong, Lost: row.Lost}
+		s := shownRow{File: row.File, Line: row.Line, Tokens: len(row.IDs), TooLong: row.TooLong, Side: row.Side, Lost: row.Lost}
 		if row.Err != nil {
 			s.Error = row.Err.Error()
 			failed++
@@ -198,6 +199,9 @@ func (d shownData) text(colours bool) string {
 			continue
 		}
 		fmt.Fprintf(&b, "\n── %s:%d · %d tokens, %d in the loss", r.File, r.Line, r.Tokens, r.InLoss)
+		if r.Side != "" {
+			b.WriteString(" · " + r.Side)
+		}
 		if r.TooLong {
 			b.WriteString(" · longer than data.sequenceLength")
 		}

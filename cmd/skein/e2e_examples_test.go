@@ -119,7 +119,7 @@ func TestEveryExampleOfTheHelpDoesWhatItSays(t *testing.T) {
 		workertest.WriteAdapter(t, j.Path(name+"-lora"), j.Path("SmolLM2-135M-Instruct"), nil)
 	}
 	workertest.CopyFolder(t, j.Path("trained"), j.Path("pronounce"))
-	for _, line := range examplesOf("advise", "eval", "eval compare", "compare", "checkpoints", "report", "export", "generate") {
+	for _, line := range examplesOf("advise", "data answer", "eval", "eval compare", "compare", "checkpoints", "report", "export", "generate") {
 		if !strings.Contains(line, "7f3a") && !strings.Contains(line, "--job") {
 			run(j, "", line)
 		}

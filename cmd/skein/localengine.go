@@ -184,7 +184,9 @@ func (l localEngine) Plan(ctx context.Context, c planConfig, emit func(console.E
 		report.Notes = append(report.Notes, fmt.Sprintf("the memory is that of each of %d workers (cluster.workers.min); one process for all ranks, as `skein train` has it, takes %s",
 			workers, console.Bytes(alone.Total())))
 	}
-	if c.Calibrate && adm.Budget > 0 && alone.Total() > adm.Budget {
+	if c.Calibrate && c.Job.Train.Loss.Samples() {
+		report.Notes = append(report.Notes, "no step is timed, because its time depends on the answers that the model samples; their KV cache comes on top of this memory")
+	} else if c.Calibrate && adm.Budget > 0 && alone.Total() > adm.Budget {
 		report.Notes = append(report.Notes, "no step is timed, because this machine has no room for all ranks")
 	} else if c.Calibrate {
 		adm.Config.Batch.Micro = micro // the same bits
@@ -252,7 +254,7 @@ func planned(adm *admit.ResolvedJob) *planReport {
 func epochs(r *jobspec.Resolved) float64 {
 	samples := r.Samples()
 	if samples == 0 {
-		samples = int64(r.Job.Train.Steps) * int64(r.Job.Train.GlobalBatch)
+		samples = int64(r.Job.Train.Steps) * int64(r.Job.Train.StepSamples())
 	}
 	return float64(samples) / float64(r.Sequences)
 }

@@ -91,6 +91,7 @@ type Step struct {
 	Seconds         float64 `json:"seconds"` // duration of the step
 	ETASeconds      float64 `json:"etaSeconds"`
 	Skipped         string  `json:"skipped,omitempty"` // why the weights were not changed
+	Figures         Figures `json:"figures,omitempty"` // of a job with train.loss
 }
 
 // Name implements Event.
@@ -105,8 +106,12 @@ func (e Step) numbers(validation string) string {
 	if e.Skipped != "" {
 		return "skipped: " + e.Skipped
 	}
-	return fmt.Sprintf("loss %.3f%s  lr %s  |g| %.2f  %s tok/s  ETA %s",
-		e.Loss, validation, rate(e.LearningRate), e.GradientNorm, Count(int64(e.TokensPerSecond)), Duration(e.ETASeconds))
+	value := fmt.Sprintf("loss %.3f%s", e.Loss, validation) + e.Figures.join("  ")
+	if e.Figures.rewarded() {
+		value = strings.TrimSpace(e.Figures.join("  "))
+	}
+	return fmt.Sprintf("%s  lr %s  |g| %.2f  %s tok/s  ETA %s",
+		value, rate(e.LearningRate), e.GradientNorm, Count(int64(e.TokensPerSecond)), Duration(e.ETASeconds))
 }
 
 // Evaluated is the loss on the held-out data.
@@ -121,6 +126,8 @@ type Evaluated struct {
 	Best         int64    `json:"best,omitempty"`         // the step that was best so far; 0: no step was measured yet
 	Overfitting  string   `json:"overfitting,omitempty"`  // since when, and how it shows; empty: the job does not overfit
 
+	Figures Figures `json:"figures,omitempty"` // of a job with train.loss, whose Targets are its pairs, answers or tokens
+
 	Alone bool `json:"-"` // the loss belongs to a model, not to a step of a job
 }
 
@@ -130,7 +137,13 @@ func (Evaluated) Name() string { return "evaluated" }
 // Line implements Event.
 func (e Evaluated) Line() string {
 	line := fmt.Sprintf("%sheld-out loss %.4f over %s targets", ofStep(e.Step, e.Alone), e.Loss, Count(e.Targets))
-	if e.TrainingLoss != nil {
+	if e.Figures.rewarded() {
+		line = fmt.Sprintf("%s%s held-out answers", ofStep(e.Step, e.Alone), Count(e.Targets))
+	} else if e.Figures != nil {
+		line = fmt.Sprintf("%sheld-out loss %.4f", ofStep(e.Step, e.Alone), e.Loss)
+	}
+	line += e.Figures.join(" · ")
+	if e.TrainingLoss != nil && !e.Figures.rewarded() {
 		line += fmt.Sprintf(" · training loss %.4f", *e.TrainingLoss)
 	}
 	if e.ExactMatch != nil {

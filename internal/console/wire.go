@@ -9,7 +9,7 @@ import (
 var known = map[string]reflect.Type{}
 
 func init() {
-	for _, e := range []Event{Note{}, Prepared{}, Started{}, Step{}, Evaluated{}, Answered{}, Published{}, Done{}, Working{}} {
+	for _, e := range []Event{Note{}, Prepared{}, Started{}, Step{}, Evaluated{}, Answered{}, Sampled{}, Published{}, Done{}, Working{}} {
 		known[e.Name()] = reflect.TypeOf(e)
 	}
 }

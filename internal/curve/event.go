@@ -20,6 +20,7 @@ func (s *Set) Take(e console.Event) bool {
 			s.Add(Loss, e.Step, e.Loss)
 			s.Add(GradientNorm, e.Step, e.GradientNorm)
 		}
+		s.addFigures("", e.Step, e.Figures)
 		s.Add(LearningRate, e.Step, e.LearningRate)
 		s.Add(TokensPerSecond, e.Step, e.TokensPerSecond)
 		return true
@@ -28,6 +29,7 @@ func (s *Set) Take(e console.Event) bool {
 			return false
 		}
 		s.Add(HeldOut, e.Step, e.Loss)
+		s.addFigures("validation_", e.Step, e.Figures)
 		if e.ExactMatch != nil && e.Asked > 0 {
 			s.Add(ExactMatch, e.Step, float64(*e.ExactMatch)/float64(e.Asked))
 		}
@@ -40,4 +42,15 @@ func (s *Set) Take(e console.Event) bool {
 		return true
 	}
 	return false
+}
+
+// drawnFigures are those figures of a loss on preferences or rewards that have a curve.
+var drawnFigures = []string{"reward", "margin", "accuracy", "chosen", "rejected", "length"}
+
+func (s *Set) addFigures(prefix string, step int64, figures console.Figures) {
+	for _, name := range drawnFigures {
+		if v, there := figures[name]; there {
+			s.Add(prefix+name, step, v)
+		}
+	}
 }

@@ -46,17 +46,19 @@ const policy = `
 	device < device/cuda
 	model/config < model/adapter
 	device, model/config, model/adapter < model
+	NONE < model/loss
 	model/config < model/modeltest
 	model/config, tokenizer < model/hf, model/gguf
 	model/hf, model/adapter < model/peft
 	model/hf, model/gguf, model/peft < model/weights
 	NONE < eval/grammar
 	model, eval/grammar < eval/engine
-	data, tokenizer/chat, eval/engine < eval
+	data, tokenizer/chat, eval/engine, model/loss < eval
 	NONE < eval/metric, eval/skills, eval/judge
 	eval/metric, tokenizer/jinja < eval/task
 	eval/metric < eval/compare, eval/mistake
 	eval/compare, eval/judge, data < eval/panel
+	eval/metric, eval/judge < eval/reward
 
 	# A sweep decides from numbers alone.
 	jobspec, eval/compare < sweep
@@ -72,10 +74,12 @@ const policy = `
 	data, eval < worker/measure
 	data, model/weights < worker/pretrained
 	worker/pretrained, eval < worker/replay
-	worker/trainer, worker/replay, data/check < worker/admit
+	data < worker/reference
+	worker/trainer, worker/replay, worker/reference, eval/reward, data/check < worker/admit
 	worker/admit < worker/publish, worker/forecast
 	worker/admit, worker/measure, eval/compare, eval/mistake, eval/skills, eval/task, eval/judge < worker/inference
-	worker/publish, worker/inference, sweep < worker
+	worker/inference < worker/rollout
+	worker/publish, worker/rollout, sweep < worker
 	worker/publish < serve/finetuning
 	worker/inference, serve/finetuning < serve
 	worker, worker/forecast < advise

@@ -87,6 +87,7 @@ var Cases = []Case{
 	{[]string{"eval.every=now and then"}, "eval.every", false},
 	{[]string{"eval.exactMatch=3"}, "eval.exactMatch", false},
 	{[]string{"eval.maxNewTokens=-1"}, "eval.maxNewTokens", false},
+	{[]string{"train.loss.kind=ppo"}, "train.loss.kind", false},
 	{[]string{"train.gradientGroup=7"}, "train.gradientGroup", false},
 	{[]string{"train.labelSmoothing=1"}, "train.labelSmoothing", false},
 	{[]string{"train.dropout=1"}, "train.dropout", false},

@@ -126,6 +126,7 @@ func Elsewhere(job *jobspec.Job, c *Cluster) (keys []string) {
 	look("data.train", job.Data.Train...)
 	look("data.validation", job.Data.Validation.Paths...)
 	look("data.replay.from", job.Data.Replay.From...)
+	look("train.loss.reference", job.Train.Loss.Reference)
 	look("checkpoint.store", job.Checkpoint.Store)
 	look("output.export", job.Output.Export)
 	return keys

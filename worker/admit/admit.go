@@ -19,6 +19,7 @@ import (
 	"github.com/skein-ml/skein/optim"
 	"github.com/skein-ml/skein/shard"
 	"github.com/skein-ml/skein/worker/pretrained"
+	"github.com/skein-ml/skein/worker/reference"
 	"github.com/skein-ml/skein/worker/trainer"
 )
 
@@ -37,11 +38,16 @@ type ResolvedJob struct {
 
 	Train      *data.Dataset
 	Validation *data.Dataset // nil: the job has no held-out data
-	DataSpec   data.Spec     // what Data was prepared from
-	device     device.Device // computes what the training of a prefix begins with
-	exact      bool          // BF16 holds the base model's weights exactly
+	// Tasks and HeldOutTasks are the prompts of a job whose model samples its answers; else nil.
+	Tasks, HeldOutTasks *data.Tasks
+	DataSpec            data.Spec     // what Data was prepared from
+	device              device.Device // computes what the training of a prefix begins with
+	exact               bool          // BF16 holds the base model's weights exactly
 
 	template pretrained.TemplateChange // what data.chatTemplate has changed in Base
+
+	reference     *reference.Table // nil: the loss has none, or it is not computed yet
+	referencePath string           // of the model that train.loss.reference names
 
 	hash   string             // of the base model's weights, once they were read
 	asked  jobspec.MicroBatch // of the job file; 0: auto
@@ -55,6 +61,11 @@ func (a *ResolvedJob) Close() error {
 	for _, set := range []*data.Dataset{a.Train, a.Validation} {
 		if set != nil {
 			errs = append(errs, set.Close())
+		}
+	}
+	for _, tasks := range []*data.Tasks{a.Tasks, a.HeldOutTasks} {
+		if tasks != nil {
+			errs = append(errs, tasks.Close())
 		}
 	}
 	if a.beside != nil {
@@ -82,7 +93,7 @@ func Job(ctx context.Context, env Env, job *jobspec.Job) (*ResolvedJob, error) {
 func open(ctx context.Context, env Env, job *jobspec.Job, beside *ResolvedJob) (admitted *ResolvedJob, err error) {
 	a := &ResolvedJob{asked: job.Train.MicroBatch, beside: beside, device: env.Device}
 	o := &job.Train.Optimizer
-	if doubt := o.Rule().Doubt(o.LearningRate, job.Method == jobspec.MethodLoRA); doubt != "" && !job.Method.Precedes() && job.Method != jobspec.MethodIA3 {
+	if doubt := o.Rule().Doubt(o.LearningRate, job.Method == jobspec.MethodLoRA); doubt != "" && !job.Method.Precedes() && job.Method != jobspec.MethodIA3 && !job.Train.Loss.Enabled() {
 		env.Note("train.optimizer.learningRate is %g, %s", o.LearningRate, doubt)
 	}
 	defer func() {
@@ -206,6 +217,12 @@ func (a *ResolvedJob) resolve(ctx context.Context, env Env, job *jobspec.Job) er
 	if a.Validation != nil {
 		facts.HeldOut, facts.HeldOutTargets = a.Validation.Len(), a.Data.ValidationManifest.Report.Targets
 	}
+	if job.Train.Loss.Enabled() && a.Validation != nil { // a pair or an answer varies about as a token does
+		facts.HeldOutTargets = a.Data.ValidationManifest.Report.Examples
+	}
+	if facts.LossHash, err = a.lossHash(ctx, env, job); err != nil {
+		return err
+	}
 	a.Spec, err = job.Resolve(facts)
 	if err != nil {
 		return err
@@ -248,9 +265,9 @@ func trainerConfig(c config.Config, spec *jobspec.Resolved) trainer.Config {
 		Batch:     trainer.Batching{Global: t.GlobalBatch, Micro: int(t.MicroBatch), Group: t.Group(), SeqLen: j.Data.SequenceLength},
 		Optimizer: settings(o),
 		Schedule:  ScheduleOf(spec),
-		Order:     shard.Order{Seed: t.Seed, Samples: spec.Sequences, GlobalBatch: int64(t.GlobalBatch), Sequential: !*j.Data.Shuffle, Total: spec.Samples()},
+		Order:     shard.Order{Seed: t.Seed, Samples: spec.Sequences, GlobalBatch: int64(t.StepSamples()), Sequential: !*j.Data.Shuffle, Total: spec.Samples()},
 	}
-	cfg.Rates = ratesOf(o)
+	cfg.Rates, cfg.Loss = ratesOf(o), LossOf(j)
 	if t.Precision == jobspec.PrecisionBF16 {
 		cfg.Precision = device.BF16
 	}

@@ -27,10 +27,15 @@ func (a *ResolvedJob) prepare(ctx context.Context, env Env, job *jobspec.Job) (e
 		return err
 	}
 	a.report(env)
-	if err := a.inspect(ctx, env); err != nil {
+	if job.Train.Loss.Enabled() {
+		err = a.inspectForLoss(ctx, env, job)
+	} else {
+		err = a.inspect(ctx, env)
+	}
+	if err != nil {
 		return err
 	}
-	if err := a.Data.TrainManifest.Report.CheckGlobalBatch(int64(job.Train.GlobalBatch)); err != nil {
+	if err := a.Data.TrainManifest.Report.CheckGlobalBatch(int64(job.Train.GlobalBatch)); err != nil && !job.Train.Loss.Samples() {
 		return err
 	}
 	if a.Train, err = data.Open(env.FS, a.Data.Train); err != nil {
@@ -89,7 +94,7 @@ func DataSpec(job *jobspec.Job, cacheDir string) data.Spec {
 	c := d.Columns
 	for ours, theirs := range map[string]string{
 		"messages": c.Messages, "tools": c.Tools, "system": c.System, "question": c.Question, "input": c.Input, "answer": c.Answer,
-		"history": c.History, "prompt": c.Prompt, "completion": c.Completion, "text": c.Text,
+		"history": c.History, "prompt": c.Prompt, "completion": c.Completion, "text": c.Text, "chosen": c.Chosen, "rejected": c.Rejected, "label": c.Label,
 	} {
 		if theirs != "" {
 			spec.Columns[ours] = theirs
@@ -110,5 +115,5 @@ func DataSpec(job *jobspec.Job, cacheDir string) data.Spec {
 	for _, p := range d.Validation.Paths {
 		spec.Validation = append(spec.Validation, job.Path(p))
 	}
-	return spec
+	return withPurpose(spec, job.Train.Loss)
 }

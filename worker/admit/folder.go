@@ -61,6 +61,9 @@ func FromFolder(ctx context.Context, env Env, dir string, spec *jobspec.Resolved
 			return nil, err
 		}
 	}
+	if err := a.openLoss(env, dir); err != nil {
+		return nil, err
+	}
 	return a, nil
 }
 

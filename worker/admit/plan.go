@@ -55,7 +55,7 @@ func measured(dev device.Device, c config.Config, job *jobspec.Job) func(shard.M
 		if !ok {
 			batch := trainer.Batching{Global: job.Train.GlobalBatch, Micro: use.MicroBatch, Group: job.Train.Group(), SeqLen: job.Data.SequenceLength}
 			opt := trainer.ModelOptions(trainer.Config{Model: c, Precision: precision, Batch: batch, WorldSize: job.Cluster.WorldSize,
-				Adapter: AdapterOf(job), Freeze: FreezeOf(job), Quantize: job.Model.NF4(), Stage: use.Stage, Checkpointing: model.Checkpointing(use.Checkpointing)})
+				Loss: LossOf(job), Adapter: AdapterOf(job), Freeze: FreezeOf(job), Quantize: job.Model.NF4(), Stage: use.Stage, Checkpointing: model.Checkpointing(use.Checkpointing)})
 			// A model that cannot be made is refused before anything is planned.
 			b.Weights, b.Activations, b.Workspace, _ = model.Measure(dev, c, opt, use.Together)
 			known[use] = b

@@ -69,6 +69,9 @@ func JobBeside(ctx context.Context, env Env, job *jobspec.Job, beside *ResolvedJ
 
 // PlanTogether plans the passes of jobs that are beside the base of the first one.
 func PlanTogether(env Env, jobs []*ResolvedJob) (*Together, error) {
+	if jobs[0].Config.Loss != nil {
+		return nil, errors.New("train.loss weighs the rows of one adapter at a time")
+	}
 	t := &Together{Jobs: jobs}
 	return t, t.plan(env)
 }
@@ -119,7 +122,7 @@ func (t *Together) measure(env Env) error {
 	t.State = t.State[:0]
 	order := make([]int, len(t.Jobs))
 	for i, a := range t.Jobs {
-		a.Config.Batch.Micro = t.Micro
+		a.Config.Batch.Micro, a.Config.Batch.Group = t.Micro, 0 // a group is for the model's own weights
 		job := a.Spec.Job
 		stage := min(*job.Cluster.Zero, 1) // see trainer.Base
 		job.Cluster.Zero = &stage

@@ -66,13 +66,7 @@ func (x *comparison) examineRemote(ctx context.Context) ([]*contestant, error) {
 }
 
 func (x *comparison) askRemote(ctx context.Context, dir string, row asked) (a remoteAnswer, err error) {
-	var chat []judge.Message
-	for _, m := range row.msgs {
-		chat = append(chat, judge.Message{Role: m.Role, Content: m.Content, Name: m.Name, ToolCalls: m.ToolCalls, ToolCallID: m.ToolCallID})
-	}
-	if row.Schema == data.SchemaCompletion {
-		chat = []judge.Message{{Role: "user", Content: row.Prompt}}
-	}
+	chat := chatOf(row.Example)
 	question, err := json.Marshal([]any{x.Remote.URL, x.Remote.Model, x.MaxNewTokens, chat, row.Tools})
 	if err != nil {
 		return a, err
@@ -91,4 +85,16 @@ func (x *comparison) askRemote(ctx context.Context, dir string, row asked) (a re
 		return a, err
 	}
 	return a, vfs.ReplaceFile(x.env.FS, path, text)
+}
+
+// chatOf is the question of a row as a server takes it. Plain text becomes a user's message.
+func chatOf(e data.Example) (chat []judge.Message) {
+	turns, prompt, _, _ := e.Question()
+	if e.Schema == data.SchemaCompletion {
+		return []judge.Message{{Role: "user", Content: prompt}}
+	}
+	for _, m := range turns {
+		chat = append(chat, judge.Message{Role: m.Role, Content: m.Content, Name: m.Name, ToolCalls: m.ToolCalls, ToolCallID: m.ToolCallID})
+	}
+	return chat
 }

@@ -22,6 +22,7 @@ type Evaluation struct {
 	Targets int64    `json:"targets"`
 	Answers []string `json:"answers,omitempty"` // to the first questions
 	Parts   []part   `json:"parts,omitempty"`   // the same losses by parts of the data, see [Evaluation.Above]
+	Sums    sumBits  `json:"sums,omitzero"`     // of a job with train.loss
 
 	Documents []part `json:"documents,omitempty"` // and by [DocumentParts], with [Sequences.ByDocument]
 }

@@ -32,7 +32,9 @@ func DoubtIn(fsys vfs.FS, dir string, step int64) string {
 func doubt(steps []checkpoint.StepRecord, points []Measured, job *jobspec.Job, step int64) string {
 	var says []string
 	c := new(curve.Climb)
-	climb(c, steps)
+	if !job.Train.Loss.Samples() { // the loss of sampled answers goes up and down with their prompts
+		climb(c, steps)
+	}
 	if c.Step > 0 && step < c.Step {
 		says = append(says, fmt.Sprintf("the training diverged after these weights: %v", c))
 	} else if c.Step > 0 {

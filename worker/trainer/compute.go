@@ -11,6 +11,7 @@ import (
 	"github.com/skein-ml/skein/data"
 	"github.com/skein-ml/skein/device"
 	"github.com/skein-ml/skein/model"
+	"github.com/skein-ml/skein/model/loss"
 	"github.com/skein-ml/skein/shard"
 )
 
@@ -25,6 +26,7 @@ type rank struct {
 	done   int64         // the step whose gradients are complete here
 	loss   float64       // sum of token losses of this step
 	tokens int64         // targets of this step
+	sums   loss.Sums     // what the job's loss has counted in this step, if it has one
 	at     int64         // the step whose samples were read last
 	read   int64         // tokens of that step without padding
 	took   time.Duration // time in which the gradients were computed, since the trainer was placed
@@ -92,13 +94,9 @@ type rankBatch struct {
 // read fills a rank's batch with its samples of step k.
 func (t *Trainer) read(ctx context.Context, k int64, r *rank) error {
 	b := &r.batch
-	lo, hi := shard.RankSequences(r.id, t.cfg.Batch.Global, t.cfg.WorldSize)
-	b.indices, b.from = b.indices[:0], model.Origin{Seed: t.cfg.Order.Seed, Sequence: k*int64(t.cfg.Batch.Global) + int64(lo)}
-	for j := lo; j < hi; j++ {
-		index, _ := t.cfg.Order.Sample(k, int64(j))
-		b.indices = append(b.indices, index)
-	}
-	if err := t.samples.Batch(ctx, b.indices, &b.Batch); err != nil {
+	lo, _ := shard.RankSequences(r.id, t.cfg.Batch.Global, t.cfg.WorldSize)
+	b.from = model.Origin{Seed: t.cfg.Order.Seed, Sequence: k*int64(t.cfg.Batch.Global) + int64(lo)}
+	if err := t.fill(ctx, k, r); err != nil {
 		return err
 	}
 	if b.SeqLen != t.cfg.Batch.SeqLen {
@@ -107,9 +105,9 @@ func (t *Trainer) read(ctx context.Context, k int64, r *rank) error {
 	return nil
 }
 
-// slice is micro-batch i of the batch; each micro-batch has n sequences.
+// slice is micro-batch i of the batch; each micro-batch has n sequences, and the last one those that are left.
 func (b *rankBatch) slice(i, n int) model.Batch {
-	lo, hi := int32(i*n*b.SeqLen), int32((i+1)*n*b.SeqLen)
+	lo, hi := int32(i*n*b.SeqLen), int32(min((i+1)*n*b.SeqLen, len(b.Tokens)))
 	for len(b.docs) <= i {
 		b.docs = append(b.docs, nil)
 	}
@@ -165,9 +163,9 @@ func (t *Trainer) compute(ctx context.Context, k int64, r *rank, clock *stopwatc
 	scale := lossScale(t.cfg.Batch)
 	waited := res.Timing.waited()
 	t.now, r.loss = r, 0
-	for i, n := 0, t.micros(); i < n; i++ {
+	for i, n := 0, t.microsOf(r); i < n; i++ {
 		t.closing = i == n-1
-		if err := t.train(r.batch.slice(i, t.cfg.Batch.Micro), r, scale); err != nil {
+		if err := t.train(t.micro(r, i), r, scale); err != nil {
 			return err
 		}
 	}
@@ -185,12 +183,18 @@ func (t *Trainer) train(b model.Batch, r *rank, scale float32) error {
 	if t.base == nil {
 		return t.model.Train(t.stream, b, &r.grads, scale, t)
 	}
-	loss, err := t.base.train(model.MultiAdapterBatch{Model: t.model, Batch: b, Grads: &r.grads, Hooks: t}, scale)
-	r.loss += loss
+	sum, err := t.base.train(model.MultiAdapterBatch{Model: t.model, Batch: b, Grads: &r.grads, Hooks: t}, scale)
+	r.loss += sum
 	return err
 }
 
-// micros is how many micro-batches a rank has in a step.
+// microsOf is how many micro-batches a rank has in this step: fewer than micros where rollouts fill fewer sequences.
+func (t *Trainer) microsOf(r *rank) int {
+	rows := t.cfg.Batch.Micro * t.cfg.Batch.SeqLen
+	return (len(r.batch.Tokens) + rows - 1) / rows
+}
+
+// micros is how many micro-batches a rank has in a step, at most.
 func (t *Trainer) micros() int { return t.cfg.Batch.Global / t.cfg.WorldSize / t.cfg.Batch.Micro }
 
 // input is the gradient at which a rank's backward ends: that of the embedding's rows or, where the embedding is not
@@ -252,7 +256,7 @@ func (t *Trainer) awaitWeights(bucket int) error {
 func (t *Trainer) GradReady(bucket, at int) error {
 	r, last := t.now, t.closing
 	if t.together() {
-		r, last = t.ranks[at/t.micros()], (at+1)%t.micros() == 0
+		r, last = t.ranks[t.work[at].Cell], at+1 == len(t.work) || t.work[at+1].Cell != t.work[at].Cell
 	}
 	if !last {
 		return t.ctx.Err()

@@ -61,13 +61,14 @@ func (t *Trainer) vote(k int64) ([]allreduce.Vote, error) {
 		if t.base == nil {
 			r.loss = losses[r.id]
 		}
+		sums := t.countLoss(r)
 		norms := all[i*each : (i+1)*each-1]
 		sound, err := t.sound(r, norms, all[(i+1)*each-1])
 		if err != nil {
 			return nil, err
 		}
 		t.votes = append(t.votes, allreduce.Vote{Step: k, Rank: r.id, SqNorms: norms, Loss: r.loss, Tokens: r.tokens, Finite: sound, Requests: t.asks,
-			Data: r.data, Compute: r.work})
+			Data: r.data, Compute: r.work, Sums: sums})
 	}
 	return t.votes, nil
 }
@@ -100,6 +101,9 @@ func (t *Trainer) Decide(votes []allreduce.Vote) (allreduce.Decision, error) {
 		LossShift: allreduce.LossShift(t.cfg.Batch.Global, t.cfg.Batch.SeqLen), Clip: t.cfg.Optimizer.Clip,
 	}
 	d, err := allreduce.Decide(votes, rule, t.cfg.Schedule.Bits(t.step+1), t.taken)
+	if err == nil {
+		t.reportLoss(votes, &d)
+	}
 	t.layer, t.slowest = "", nil
 	if !t.Alone() { // ranks on one device wait for each other anyway
 		if s, found := t.laggards.look(votes); found {

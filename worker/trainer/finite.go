@@ -98,8 +98,11 @@ func (t *Trainer) end() string {
 // firstOfMany finds the layer in which a rank's forward stopped being finite, where its micro-batches have run
 // together and their activations are all still in memory.
 func (t *Trainer) firstOfMany(at int) (string, error) {
-	for j := range t.micros() {
-		if layer, err := t.infiniteStream(at*t.micros() + j); err != nil || layer != "" {
+	for lane, w := range t.work {
+		if w.Cell != at {
+			continue
+		}
+		if layer, err := t.infiniteStream(lane); err != nil || layer != "" {
 			return layer, err
 		}
 	}
@@ -114,7 +117,7 @@ func (t *Trainer) firstAgain(r *rank, left bool) (layer string, once bool, err e
 			return layer, false, err
 		}
 	}
-	for j := range t.micros() {
+	for j := range t.microsOf(r) {
 		t.model.ResetLoss(t.stream)
 		if err := t.model.Evaluate(t.stream, r.batch.slice(j, t.cfg.Batch.Micro), device.Tensor{}, t); err != nil {
 			return "", false, err

@@ -22,6 +22,7 @@ import (
 	"github.com/skein-ml/skein/model"
 	"github.com/skein-ml/skein/model/adapter"
 	"github.com/skein-ml/skein/model/config"
+	"github.com/skein-ml/skein/model/loss"
 	"github.com/skein-ml/skein/optim"
 	"github.com/skein-ml/skein/shard"
 )
@@ -33,6 +34,7 @@ type Config struct {
 	Freeze    adapter.Freeze // which of the model's own weights are trained, if there is no adapter
 	Quantize  bool           // whether the model's own weights are kept in four bits each
 	Smoothing float64        // share of each target that all tokens of the vocabulary have alike
+	Loss      loss.Loss      // nil: cross-entropy
 	Dropout   float64        // share of the results of attention and MLP that is dropped
 	WorldSize int
 	Batch     Batching
@@ -213,6 +215,8 @@ type Trainer struct {
 	work    []model.Work
 	votes   []allreduce.Vote
 	rows    []allreduce.Rows
+	weigher loss.Weigher
+	figures map[string]float64 // see [Result]
 }
 
 // collective connects the ranks: it adds their gradients, makes the decision, and sends new weights to the workers
@@ -252,6 +256,8 @@ type Result struct {
 	NotFinite []NotFinite
 	// Straggler is the rank for which all others wait, nil if there is none. It is known where rank 0 is hosted.
 	Straggler *Straggler
+	// Figures are those of the job's loss, if it has one. They are known where rank 0 is hosted.
+	Figures map[string]float64
 }
 
 // Timing is the wall time of a step's phases. Transfers that run beside the computation are in none of them.
@@ -331,6 +337,7 @@ func ModelOptions(cfg Config) model.Options {
 	opt := model.Options{
 		DType: cfg.Precision, SeqLen: cfg.Batch.SeqLen, Sequences: cfg.Batch.Micro, Group: cfg.Batch.Group, Checkpointing: cfg.Checkpointing,
 		SlotsMax: max(cfg.slots(), 1), BucketAlign: cfg.WorldSize * shard.Align, Adapter: cfg.Adapter, Freeze: cfg.Freeze, Quantize: cfg.Quantize, Smoothing: cfg.Smoothing, Dropout: cfg.Dropout,
+		Weighted: cfg.Loss != nil,
 	}
 	if cfg.cutsWeights() {
 		opt.LayerSlots = layerSlots
@@ -464,7 +471,7 @@ func (t *Trainer) take(ctx context.Context, k int64, res *Result) (err error) {
 	if res.Decision, err = t.peers.decide(ctx, votes); err != nil {
 		return err
 	}
-	t.pending, res.Layer, res.Straggler = &res.Decision, t.layer, t.slowest
+	t.pending, res.Layer, res.Straggler, res.Figures = &res.Decision, t.layer, t.slowest, t.figures
 	res.Timing.Reduce += clock.lap() - t.late
 	res.Timing.Compute += t.late
 	if err := t.wait(ctx); err != nil {

@@ -64,8 +64,8 @@ func (t *Trainer) computeTogether(ctx context.Context, k int64, clock *stopwatch
 		if err := t.prepare(ctx, k, r, clock, res); err != nil {
 			return fmt.Errorf("rank %d: %w", r.id, err)
 		}
-		for j := range t.micros() {
-			t.work = append(t.work, model.Work{Batch: r.batch.slice(j, t.cfg.Batch.Micro), Grads: &r.grads, Cell: i})
+		for j := range t.microsOf(r) {
+			t.work = append(t.work, model.Work{Batch: t.micro(r, j), Grads: &r.grads, Cell: i})
 		}
 	}
 	t.model.ResetLoss(t.stream)

@@ -279,6 +279,12 @@ spec:
                         maxLength: 256
                         minLength: 1
                         type: string
+                      chosen:
+                        description: 'with train.loss: column with the better answer
+                          of a pair'
+                        maxLength: 256
+                        minLength: 1
+                        type: string
                       completion:
                         description: column with the prompt's completion, which is
                           trained on; no chat template is applied
@@ -297,6 +303,12 @@ spec:
                         maxLength: 256
                         minLength: 1
                         type: string
+                      label:
+                        description: 'with train.loss kto: column that says whether
+                          the answer is good'
+                        maxLength: 256
+                        minLength: 1
+                        type: string
                       messages:
                         description: column with a chat, as a list of messages
                         maxLength: 256
@@ -311,6 +323,12 @@ spec:
                       question:
                         description: column with the user's message; the chat template
                           is applied
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                      rejected:
+                        description: 'with train.loss: column with the worse answer
+                          of a pair'
                         maxLength: 256
                         minLength: 1
                         type: string
@@ -782,6 +800,140 @@ spec:
                     maximum: 1
                     minimum: 0
                     type: number
+                  loss:
+                    properties:
+                      badWeight:
+                        description: 'of kto: the weight of bad answers; default:
+                          1'
+                        type: number
+                      beta:
+                        description: 'of losses on preferences: larger keeps the model
+                          nearer to where it began; default: 0.1, and 2 for simpo'
+                        type: number
+                      gamma:
+                        description: 'of simpo: the margin that is asked for; default:
+                          1'
+                        type: number
+                      goodWeight:
+                        description: 'of kto: the weight of good answers; default:
+                          1'
+                        type: number
+                      group:
+                        description: 'of grpo and distill: answers that are sampled
+                          for each prompt; train.globalBatch counts answers; default:
+                          8, and 1 for distill'
+                        format: int64
+                        type: integer
+                      kind:
+                        description: 'on pairs: dpo, cdpo, ipo, orpo, simpo; on rated
+                          answers: kto; on rewards: grpo; from a teacher: distill;
+                          see docs/PREFERENCES.md; default: cross-entropy on examples'
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                      maskCut:
+                        description: 'of grpo: true: do not train on answers that
+                          maxNewTokens has cut off; default: false'
+                        type: boolean
+                      maxNewTokens:
+                        description: 'of grpo and distill: most tokens of an answer;
+                          default: 256, or half of data.sequenceLength if that is
+                          less'
+                        format: int64
+                        type: integer
+                      normalize:
+                        description: 'of grpo: divide the loss by the step''s answer
+                          tokens (tokens), by each answer''s length and the answers
+                          (answers), or by the answers times maxNewTokens (constant);
+                          default: tokens'
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                      redraws:
+                        description: 'of grpo: how often a group whose rewards are
+                          all alike is sampled again; default: 1'
+                        format: int64
+                        type: integer
+                      reference:
+                        description: 'of dpo, cdpo, ipo and kto: the model to stay
+                          near, given like model.base; default: the model as the job
+                          begins'
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                      reward:
+                        properties:
+                          criteria:
+                            description: 'what the judge looks for; default: that
+                              the answer is right and does what was asked'
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          judge:
+                            description: URL of an OpenAI-compatible server whose
+                              model scores each answer from 0 to 1
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          judgeModel:
+                            description: the judge's name at that server
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          rules:
+                            description: rewards that need no program, each from 0
+                              to 1 and with an optional factor, such as [number, 0.2*words=..20];
+                              docs/PREFERENCES.md lists them
+                            items:
+                              maxLength: 4096
+                              minLength: 1
+                              type: string
+                            maxItems: 256
+                            minItems: 1
+                            type: array
+                            x-kubernetes-list-type: atomic
+                          timeout:
+                            description: 'seconds that url or judge may take for a
+                              request, with its retries; default: 120'
+                            format: int64
+                            type: integer
+                          url:
+                            description: a program to which each prompt is posted
+                              with its answers, and which returns their rewards
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                        type: object
+                      scaleRewards:
+                        description: 'of grpo: true: divide advantages by their group''s
+                          standard deviation; default: true'
+                        type: boolean
+                      smoothing:
+                        description: 'of cdpo: the share of pairs that may be ranked
+                          wrongly; default: 0.1'
+                        type: number
+                      teacher:
+                        properties:
+                          model:
+                            description: the teacher's name at that server
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          url:
+                            description: URL of a server with OpenAI's completions,
+                              such as skein serve or vLLM, whose model has the same
+                              tokenizer
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                        type: object
+                      variant:
+                        description: 'of grpo: the paper whose settings are the defaults:
+                          grpo, dapo, drgrpo, gspo or cispo; default: TRL''s settings'
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                    type: object
                   microBatch:
                     anyOf:
                     - type: integer
