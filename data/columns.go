@@ -18,6 +18,9 @@ import (
 var asked = map[string]bool{"messages": true, "question": true, "answer": true, "prompt": true, "completion": true, "text": true,
 	"chosen": true, "rejected": true, "label": true}
 
+// judging are those of them that only rows with a [Purpose] have.
+var judging = map[string]bool{"chosen": true, "rejected": true, "label": true}
+
 // of is the reading of one file. header are its columns, nil where each row has its own.
 func (x *reading) of(path string, header []string) (*reading, error) {
 	if header == nil {

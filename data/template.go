@@ -195,7 +195,8 @@ func (x *reading) fill(row map[string]json.RawMessage) (err error) {
 		used = append(used, "input") // the question is the template, and nothing is appended
 	}
 	maps.DeleteFunc(row, func(name string, _ json.RawMessage) bool {
-		return hasColumn(used, name) && !asked[plainColumn(name)] && !hasColumn(mapped, name)
+		stays := asked[plainColumn(name)] && (x.purpose != "" || !judging[plainColumn(name)])
+		return hasColumn(used, name) && !stays && !hasColumn(mapped, name)
 	})
 	maps.Copy(row, made)
 	return err
