@@ -84,7 +84,7 @@ func Workloads(quick bool) []Workload {
 		{Name: "smollm2-bf16-long", Model: smol, Precision: device.BF16, Batch: 1, SeqLen: 4096},
 		{Name: "lora-smollm2-step", Model: smol, Precision: device.BF16, Batch: 4, SeqLen: 512, Adapter: adapter.Config{Rank: 16, Alpha: 32}},
 		{Name: "qwen35-bf16-step", Model: qwen35(1), Precision: device.BF16, Batch: 1, SeqLen: 1024},
-		{Name: "qwen35-third-bf16-step", Model: qwen35(3), Precision: device.BF16, Batch: 1, SeqLen: 1024},
+		{Name: "qwen35-third-bf16-step", Model: qwen35(3), Precision: device.BF16, Batch: 1, SeqLen: 512},
 		{Name: "lora-qwen35-step", Model: qwen35(1), Precision: device.BF16, Batch: 1, SeqLen: 512, Adapter: adapter.Config{Rank: 16, Alpha: 32}},
 		{Name: "llama1b-bf16-step", Model: llama(2048, 8192, 16, 32, true), Precision: device.BF16, Batch: 1, SeqLen: 1024},
 		{Name: "llama8b-bf16-step", Model: part8B(), Precision: device.BF16, Batch: 1, SeqLen: 1024},

@@ -103,7 +103,7 @@ func TestTheProfilerSeesEveryOperation(t *testing.T) {
 
 func TestAStepsFlopAreThoseOfItsProductsAndAttention(t *testing.T) {
 	for _, w := range Workloads(false) {
-		if w.SeqLen != 512 || w.Adapter.Enabled() { // adapters have products of their own
+		if w.SeqLen != 512 || w.Adapter.Enabled() || w.Model.Recurrent() { // these have products that are not listed
 			continue
 		}
 		var sum float64
