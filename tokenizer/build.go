@@ -197,6 +197,9 @@ const patternGPT4o = `[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]*[\p{Ll}\
 	`[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]+[\p{Ll}\p{Lm}\p{Lo}\p{M}]*(?i:'s|'t|'re|'ve|'m|'ll|'d)?|` +
 	`\p{N}{1,3}| ?[^\s\p{L}\p{N}]+[\r\n/]*|\s*[\r\n]+|\s+(?!\S)|\s+`
 
+// patternQwen35 is Qwen's pattern with combining marks as letters.
+const patternQwen35 = `(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?[\p{L}\p{M}]+|\p{N}| ?[^\s\p{L}\p{M}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+`
+
 var (
 	wordSteps  = []any{fileByteLevel{Type: "ByteLevel", TrimOffsets: true, UseRegex: true}}
 	digitSteps = append([]any{fileDigits{"Digits", true}}, wordSteps...)
@@ -217,11 +220,12 @@ var ggufPres = map[string]ggufPre{
 	"tekken":      {steps: splitSteps(patternTekken), ignoreMerges: true, addsBOS: true},
 	"gpt-4o":      {steps: splitSteps(patternGPT4o)}, // also Phi-4-mini
 	"deepseek-v3": {steps: deepseekSteps},
+	"qwen35":      {steps: splitSteps(patternQwen35), nfc: true},
 	"qwen2":       {steps: splitSteps(patternQwen), nfc: true},
 }
 
 // ggufSame maps other names of the same pre-tokenizers. Granite uses "refact".
-var ggufSame = map[string]string{"hunyuan-dense": "deepseek-v3", "refact": "smollm", "starcoder": "smollm", "llama3": "llama-bpe", "llama-v3": "llama-bpe"}
+var ggufSame = map[string]string{"hunyuan-dense": "deepseek-v3", "refact": "smollm", "starcoder": "smollm", "lfm2": "llama-bpe", "llama3": "llama-bpe", "llama-v3": "llama-bpe"}
 
 // FromGGUF returns the tokenizer of a GGUF file as a tokenizer.json, which Hugging Face's library can read.
 func FromGGUF(v GGUFVocab) ([]byte, error) {

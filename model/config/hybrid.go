@@ -77,7 +77,7 @@ var lfm2 = family{
 		"block_auto_adjust_ff_dim": true, "block_ffn_dim_multiplier": 1.0, "block_multiple_of": 256, "bos_token_id": 1, "eos_token_id": 2, "pad_token_id": 0}`,
 	ignored: strings.Fields(`hidden_act block_dim block_mlp_init_scale block_norm_eps block_out_init_scale block_use_swiglu block_use_xavier_init
 		conv_dim conv_dim_out conv_use_xavier_init num_heads use_pos_enc theta`),
-	constant: map[string]string{"block_auto_adjust_ff_dim": "false"},
+	constant: map[string]string{"block_auto_adjust_ff_dim": "false", "block_ffn_dim_multiplier": "1.0", "block_multiple_of": "256"}, // llama.cpp's converter needs all three
 }
 
 // mambaModules are the names of a Mamba-2 mixer's modules.
@@ -125,7 +125,7 @@ var nemotron = family{
 		"mamba_num_heads": 128, "mamba_head_dim": 64, "ssm_state_size": 128, "n_groups": 8, "conv_kernel": 4, "use_conv_bias": true, "time_step_min": 0.001,
 		"n_routed_experts": 8, "num_experts_per_tok": 2, "moe_intermediate_size": 7688, "moe_shared_expert_intermediate_size": 7688, "norm_topk_prob": true,
 		"routed_scaling_factor": 1.0, "bos_token_id": 1, "eos_token_id": 2, "pad_token_id": 0}`,
-	ignored: strings.Fields(`position_embedding_type partial_rotary_factor rope_scaling rms_norm_eps norm_eps num_logits_to_keep use_mamba_kernels expand chunk_size
+	ignored: strings.Fields(`position_embedding_type partial_rotary_factor rope_scaling rope_parameters rms_norm_eps norm_eps num_logits_to_keep use_mamba_kernels expand chunk_size
 		time_step_max time_step_floor time_step_rank time_step_limit mamba_proj_bias mamba_ssm_cache_dtype n_shared_experts moe_shared_expert_overlap
 		mtp_layers_block_type mtp_hybrid_override_pattern residual_in_fp32 rescale_prenorm_residual`),
 	constant: map[string]string{"attention_dropout": "0.0"},

@@ -23,6 +23,8 @@ type Tensor struct {
 	ByHead int
 	// Taps is the length of a convolution whose weight this vector is. Files store it as [channels, 1, Taps].
 	Taps int
+	// Mixer is the recurrent mixer to which the tensor belongs, if any.
+	Mixer Mixer
 }
 
 // Role is what a tensor does in the model.

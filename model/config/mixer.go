@@ -114,6 +114,7 @@ func (t *layerTensors) mixer() {
 		t.product(c.OutputBias, l.QueryCols(), Output, c.Hidden)
 	default:
 		t.names = t.names.renamed(families[c.Family].hybrid.modules)
+		defer t.markMixer(len(t.list))
 		t.product(l.Linear.Bias, c.Hidden, Query, l.inRows()...)
 		t.product(l.Linear.Bias, l.Linear.Width(), Output, c.Hidden)
 	}
@@ -126,6 +127,7 @@ func (t *layerTensors) mixerVectors() {
 		return
 	}
 	x, names := t.l.Linear, t.names.modules
+	defer t.markMixer(len(t.list))
 	conv := vector(Conv, t.prefix+names[Conv]+".weight", x.Channels()*x.Taps)
 	conv.Taps, conv.Decay = x.Taps, true
 	t.list = append(t.list, conv)
@@ -141,6 +143,13 @@ func (t *layerTensors) mixerVectors() {
 		if names[r] != "" {
 			t.list = append(t.list, vector(r, t.prefix+names[r], x.Heads))
 		}
+	}
+}
+
+// markMixer says that the tensors from first on belong to the layer's mixer.
+func (t *layerTensors) markMixer(first int) {
+	for j := first; j < len(t.list); j++ {
+		t.list[j].Mixer = t.l.Mixer
 	}
 }
 

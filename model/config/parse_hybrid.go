@@ -45,7 +45,7 @@ func (o *object) prepareHybrid(name string) {
 		o.set("rope_parameters", withoutImageRope(raw))
 	case h.oneBlock:
 		o.set("num_hidden_layers", len(o.blockPattern()))
-		o.set("rope_theta", o.number("rope_theta", 10000)) // nothing is rotated, so its absence is worth no notice
+		o.set("rope_theta", 10000) // nothing is rotated, so no export has a base
 	case name == "lfm2":
 		o.adjustWidth()
 	}

@@ -106,7 +106,7 @@ func (c Config) writeWindow(w *writer) {
 
 // writeRope writes the rotation in the spellings of transformers 4 and of 5.
 func (c Config) writeRope(w *writer) {
-	if !c.Rotary() {
+	if !c.Rotary() || c.Family == nemotronType {
 		return
 	}
 	w.put(c.key("rope_theta"), json.RawMessage(decimal(c.RopeTheta, 64)))

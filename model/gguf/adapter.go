@@ -58,9 +58,14 @@ func adapterSheet(src Source, adapter []LowRank) (*sheet, error) {
 				return nil, fmt.Errorf("llama.cpp would leave out the adapter of %s; export the model with the adapter in its weights (--dtype)", t.Name)
 			}
 			a := config.Tensor{Name: x.A, Role: config.Output, Rows: x.Rank, Cols: t.Cols} // its rows always stay in order
-			b := config.Tensor{Name: x.B, Role: t.Role, Rows: t.Rows, Cols: x.Rank}
+			b := config.Tensor{Name: x.B, Role: t.Role, Rows: t.Rows, Cols: x.Rank, Part: config.LoRAB, Mixer: t.Mixer}
+			var columns func([]float32) []float32 // of A follow those of the matrix
+			if t.Mixer.Recurrent() && t.Role == config.Output {
+				a.Mixer = t.Mixer
+				columns = s.file.mixerPart(i, a).pick
+			}
 			for _, p := range s.file.partsOf(i, b) {
-				s.entries = append(s.entries, &entry{name: p.name + ".lora_a", shape: a.Shape(), kind: encodings["F32"], parts: []config.Tensor{a}},
+				s.entries = append(s.entries, &entry{name: p.name + ".lora_a", shape: a.Shape(), kind: encodings["F32"], parts: []config.Tensor{a}, pick: columns},
 					&entry{name: p.name + ".lora_b", shape: p.shape, kind: encodings["F32"], parts: []config.Tensor{b}, pick: p.pick})
 			}
 		}

@@ -22,6 +22,7 @@ type arch struct {
 	wide int
 	// full: one in so many layers has no window or, in SmolLM3, no rotation; 0: none.
 	full  int
+	mixer config.Mixer                                 // of the layers that have no attention
 	names map[config.Role]string                       // of modules that have others than in most architectures
 	read  func(f *File, m *metadata, c *config.Config) // reads features that only this architecture has; nil: there are none
 }
@@ -55,6 +56,11 @@ var archs = map[string]arch{
 	"glm4moe":       {family: "glm4_moe", partial: true, names: normAfterAttention, read: (*File).readGLMExperts},
 	"llama4":        {family: "llama4_text", full: 4, read: (*File).readLlama4},
 	"deepseek2":     {family: "deepseek_v3", names: latentNames, read: (*File).readDeepSeek},
+
+	"qwen35":        {family: "qwen3_5_text", mixer: config.GatedDeltaNet, partial: true, names: normAfterAttention},
+	"qwen35moe":     {family: "qwen3_5_moe_text", mixer: config.GatedDeltaNet, partial: true, names: normAfterAttention, read: (*File).readQwenExperts},
+	"lfm2":          {family: "lfm2", mixer: config.ShortConv, names: map[config.Role]string{config.FinalNorm: "token_embd_norm"}},
+	"granitehybrid": {family: "granitemoehybrid", mixer: config.Mamba2, permuted: true, read: (*File).readGraniteHybrid},
 }
 
 // normAfterAttention is another name of the norm before the MLP.
@@ -109,7 +115,7 @@ func (f *File) readGranite(m *metadata, c *config.Config) {
 	for _, key := range strings.Fields("expert_shared_feed_forward_length ssm.conv_kernel ssm.state_size ssm.group_count ssm.inner_size ssm.time_step_rank") {
 		m.get(m.own(key))
 	}
-	if !m.boolean(m.own("rope.scaling.finetuned"), true) {
+	if !m.boolean(m.own("rope.scaling.finetuned"), true) && f.arch.mixer == config.Attention {
 		m.fail("%w: metadata %s is false, so nothing is rotated; choose the model's Hugging Face folder", config.ErrUnsupported, m.own("rope.scaling.finetuned"))
 	}
 }

@@ -173,7 +173,7 @@ func TestEveryArchitectureIsReadAsTheModelThatWasConverted(t *testing.T) {
 		}
 	}
 	for golden := range loaded { // scripts/oracle/gguf_check.py gives these to the converter itself
-		tested[Architecture(modeltest.Load(t, golden).Config.Family)] = true
+		tested[architectureOf(modeltest.Load(t, golden).Config)] = true
 	}
 	for arch := range archs {
 		if !tested[arch] {

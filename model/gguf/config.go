@@ -135,12 +135,16 @@ func (f *File) resolve() (config.Config, error) {
 		return config.Config{}, m.err
 	}
 	c := config.Of(f.arch.family)
-	c.Layers, c.Hidden, c.MLP = m.need(m.own("block_count")), m.need(m.own("embedding_length")), m.need(m.own("feed_forward_length"))
+	c.Layers, c.Hidden = m.need(m.own("block_count")), m.need(m.own("embedding_length"))
+	if c.MLP = m.integer(m.own("feed_forward_length"), 0); m.arch != "qwen35moe" { // which has experts in every layer
+		m.need(m.own("feed_forward_length"))
+	}
 	f.blocks = c.Layers
 	c.Layers -= m.integer(m.own("nextn_predict_layers"), 0)
 	c.Heads, c.MaxPositions = m.need(m.own("attention.head_count")), m.need(m.own("context_length"))
 	c.Vocab, c.InitStd, c.Tied = int(embedding.shape[0]), 0.02, !f.has("output.weight")
 	c.NormEps = float32(m.number(m.own("attention.layer_norm_rms_epsilon"), m.number(m.own("attention.layer_norm_epsilon"), 0)))
+	f.readMixers(m, &c)
 	c.KVHeads = m.integer(m.own("attention.head_count_kv"), c.Heads)
 	if n := m.integer(m.own("vocab_size"), c.Vocab); n != c.Vocab {
 		m.fail("%s is %d, but the embedding has %d rows", m.own("vocab_size"), n, c.Vocab)

@@ -92,7 +92,11 @@ func (m *metaWriter) model(c config.Config, opts Options) {
 	m.own("block_count", c.Layers)
 	m.own("context_length", c.MaxPositions)
 	m.own("embedding_length", c.Hidden)
-	m.own("feed_forward_length", c.MLP)
+	width := c.MLP
+	if m.arch == "granitehybrid" && c.Experts > 0 {
+		width = c.ExpertMLP
+	}
+	m.own("feed_forward_length", width)
 	m.own("attention.head_count", c.Heads)
 	m.heads(c)
 	norm := "attention.layer_norm_rms_epsilon"
@@ -106,6 +110,7 @@ func (m *metaWriter) model(c config.Config, opts Options) {
 		m.scaling(c)
 	}
 	m.features(c)
+	m.mixers(c)
 }
 
 // features writes the features that only some families have.

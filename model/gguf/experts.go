@@ -86,7 +86,7 @@ func (m *metaWriter) experts(c config.Config) {
 	m.own("expert_feed_forward_length", c.ExpertMLP)
 	step, first, _ := c.SparseRange()
 	switch m.arch {
-	case "qwen2moe", "hunyuan-moe":
+	case "qwen2moe", "hunyuan-moe", "qwen35moe", "granitehybrid":
 		m.own("expert_shared_feed_forward_length", c.SharedMLP)
 	case "ernie4_5-moe":
 		m.own("expert_shared_feed_forward_length", c.SharedMLP)

@@ -112,12 +112,15 @@ var names = map[config.Role]string{
 	config.Down: "ffn_down", config.MLPNormAfter: "post_ffw_norm",
 	config.Router: "ffn_gate_inp", config.ExpertInner: "ffn_gate_exps", config.ExpertUp: "ffn_up_exps", config.ExpertDown: "ffn_down_exps",
 	config.SharedGate: "ffn_gate_inp_shexp", config.CorrectionBias: "exp_probs_b",
+	config.Gate: "ssm_alpha", config.Conv: "ssm_conv1d", config.MixerNorm: "ssm_norm", config.ALog: "ssm_a", config.StepBias: "ssm_dt", config.Skip: "ssm_d",
 }
 
 // storedName is the GGUF name of a tensor of group i.
 func (f *File) storedName(i int, t config.Tensor) string {
 	name, suffix := cmp.Or(f.arch.names[t.Role], names[t.Role]), ".weight"
 	switch {
+	case t.Mixer.Recurrent():
+		return mixerName(i, t)
 	case t.Role == config.Query && f.arch.qkv:
 		name = "attn_qkv"
 	case t.Role == config.Inner && (f.arch.inner || !f.config.Gated):
@@ -167,6 +170,10 @@ func (f *File) match(stored string, want config.Tensor) (source, error) {
 	var t tensor
 	var err error
 	switch {
+	case want.Mixer.Recurrent():
+		return f.mixerSource(stored, want)
+	case want.Role == config.Inner && f.arch.mixer == config.Mamba2:
+		return f.gateAndUp(stored, want)
 	case want.Role == config.CorrectionBias:
 		return f.correction(stored, want)
 	case want.Role == config.KeyValueUp && !f.has(stored):
@@ -200,6 +207,7 @@ func (f *File) find(name string, shape ...int64) (tensor, error) {
 func (f *File) sourceOf(t tensor, want config.Tensor) source {
 	s := source{tensor: t}
 	switch {
+	case want.Mixer.Recurrent():
 	case f.arch.permuted && want.Role == config.Query:
 		s.heads = int64(f.config.Heads)
 	case f.arch.permuted && want.Role == config.Key:

@@ -41,7 +41,7 @@ func (m *metaWriter) heads(c config.Config) {
 		m.own("attention.key_length_mla", c.HeadDim)
 		m.own("attention.value_length_mla", l.ValueDim)
 	}
-	m.own("attention.head_count_kv", heads)
+	m.own("attention.head_count_kv", m.keyHeads(c, heads))
 	m.own("attention.key_length", key)
 	m.own("attention.value_length", value)
 }

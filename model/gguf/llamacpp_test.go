@@ -47,6 +47,12 @@ var loaded = map[string]keys{
 	"deepseek-v2":   {"topk_method": "greedy", "rms_norm_eps": config.LatentEps},
 	"deepseek-v3":   {"rms_norm_eps": config.LatentEps},
 	"glm4-moe-lite": {"rope_interleave": true, "rms_norm_eps": config.LatentEps},
+
+	"qwen3_5":        {"linear_key_head_dim": 8, "linear_value_head_dim": 8, "linear_num_value_heads": 6},
+	"qwen3_5-moe":    {"linear_key_head_dim": 8, "linear_value_head_dim": 8, "attention_bias": false},
+	"lfm2":           {"conv_bias": false},
+	"granite4-h":     {"mamba_d_state": 8, "mamba_proj_bias": false, "time_step_limit": nil},
+	"granite4-h-moe": {"mamba_d_state": 8},
 }
 
 // llamaCppTokens is the number of a golden's first tokens that llama.cpp was given.
@@ -106,6 +112,31 @@ func TestLlamaCppComputesWhatIsComputedHere(t *testing.T) {
 				_ = f.Close()
 			}
 		})
+	}
+}
+
+// An adapter whose B·A is the matrix itself, with A or B the identity, has to be stored as the matrix is.
+func TestAnAdaptersHeadsAreStoredInTheOrderOfItsMatrix(t *testing.T) {
+	c := modeltest.Load(t, "qwen3_5").Mutate(t, loaded["qwen3_5"])
+	f := &File{arch: archs["qwen35"], config: c}
+	for _, x := range c.Groups()[1].Tensors {
+		if !x.Mixer.Recurrent() || x.Vector {
+			continue
+		}
+		s, err := adapterSheet(modeltest.Weights{Model: c}, []LowRank{{Matrix: x.Name, Rank: map[bool]int{true: x.Rows, false: x.Cols}[x.Role == config.Output], Scale: 1}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		values, whole, other := modeltest.Draw(x.Name, int(x.Elements())), s.entries[1], s.entries[0]
+		if x.Role == config.Output {
+			whole, other = other, whole
+		}
+		if want := f.mixerPart(1, x).pick(values); slices.Equal(want, values) || !slices.Equal(whole.pick(values), want) {
+			t.Errorf("%s: the heads of %s are not in the matrix's order", x.Name, whole.name)
+		}
+		if rest := modeltest.Draw("other", int(other.parts[0].Elements())); other.pick != nil && !slices.Equal(other.pick(rest), rest) {
+			t.Errorf("%s: %s is reordered", x.Name, other.name)
+		}
 	}
 }
 

@@ -112,6 +112,8 @@ type part struct {
 func (f *File) partsOf(i int, t config.Tensor) []part {
 	name, c := f.storedName(i, t), f.config
 	switch {
+	case t.Mixer.Recurrent():
+		return []part{f.mixerPart(i, t)}
 	case t.Role == config.CorrectionBias:
 		return []part{{name, []int64{int64(c.Experts)}, config.JoinCorrection}}
 	case t.Role == config.SharedGate:
@@ -143,7 +145,7 @@ const alignment = 32 // of the data, and of each tensor in the data
 // emptySheet makes a file without tensors. It also returns the file's architecture.
 func emptySheet(src Source) (*sheet, string, error) {
 	c := src.Config()
-	name := Architecture(c.Family)
+	name := architectureOf(c)
 	if name == "" {
 		return nil, "", fmt.Errorf("%w: a %s model is not written as GGUF; llama.cpp's converter may do it", config.ErrUnsupported, c.Family)
 	}

@@ -29,8 +29,12 @@ def convert(folder):
     config = json.loads(path.read_text())
     if config["model_type"] == "hunyuan_v1_moe":  # the converter reads these as the published file has them, by layer
         config |= {k: [v] for k, v in dict(moe_topk=config["moe_topk"], num_shared_expert=1, moe_intermediate_size=config["intermediate_size"]).items()}
-    if config["model_type"] == "granitemoehybrid":
+    if config["model_type"] == "granitemoehybrid" and "mamba" in config["layer_types"]:
+        config = dict(intermediate_size=config["shared_intermediate_size"]) | config
+    elif config["model_type"] == "granitemoehybrid":
         config |= dict(intermediate_size=config["shared_intermediate_size"], mamba_n_groups=1, mamba_expand=2, mamba_n_heads=8, mamba_d_conv=4, mamba_d_state=8, mamba_d_head=8)
+    if config["model_type"].startswith("qwen3_5"):  # the converter expects a layer for multi-token prediction, as published files have
+        config |= dict(mtp_num_hidden_layers=1)
     path.write_text(json.dumps(config))
     model = conversion.get_model_class(config["architectures"][0])(folder, gguf.LlamaFileType.ALL_F32, Path(f"{folder}.converted"))
     getattr(model, "impl", model).set_vocab = lambda: None  # the models have no tokenizer
