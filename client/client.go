@@ -106,6 +106,7 @@ type Client struct {
 	conn      *leader.Conn
 	jobs      skeinv1.JobsClient
 	histories skeinv1.HistoriesClient
+	sweeps    skeinv1.SweepsClient
 	ops       skeinv1.ClusterClient
 	waits     sync.Once // for Config.Waiting
 }
@@ -126,7 +127,8 @@ func New(c Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Client{config: c, conn: conn, jobs: skeinv1.NewJobsClient(conn), histories: skeinv1.NewHistoriesClient(conn), ops: skeinv1.NewClusterClient(conn)}, nil
+	return &Client{config: c, conn: conn, jobs: skeinv1.NewJobsClient(conn), histories: skeinv1.NewHistoriesClient(conn), ops: skeinv1.NewClusterClient(conn),
+		sweeps: skeinv1.NewSweepsClient(conn)}, nil
 }
 
 // Close ends all connections.

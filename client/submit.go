@@ -243,6 +243,9 @@ func (u upload) file(path string) (string, error) {
 // an active one, and an [UncertainError] where the job may or may not have been taken. If no coordinator was reached, it
 // was not.
 func (c *Client) Submit(ctx context.Context, s *Submission) (id, leader string, err error) {
+	if s.Job.Sweep != nil {
+		return "", "", &RejectedError{"the job has a sweep, which SubmitSweep takes"}
+	}
 	spec, err := json.Marshal(s.Job)
 	if err != nil {
 		return "", "", fmt.Errorf("job %s: %w", s.Job.Name, err)
@@ -256,12 +259,17 @@ func (c *Client) Submit(ctx context.Context, s *Submission) (id, leader string, 
 		got, err = c.jobs.Submit(ctx, &skeinv1.SubmitRequest{RequestId: s.Request, Spec: spec}, grpc.Peer(&reached))
 		return err
 	})
+	return got.GetJob(), got.GetLeader(), s.uncertain(err, reached)
+}
+
+// uncertain marks the error of a submission that may have been taken.
+func (s *Submission) uncertain(err error, reached peer.Peer) error {
 	_, answered := errors.AsType[*AnsweredError](err)
 	_, rejected := errors.AsType[*RejectedError](err)
 	if err != nil && !answered && !rejected && (s.Again || reached.Addr != nil) {
-		err = &UncertainError{s.Request, err}
+		return &UncertainError{s.Request, err}
 	}
-	return got.GetJob(), got.GetLeader(), err
+	return err
 }
 
 // Repeat makes it the submission of an earlier one's request id, which 16 to 64 of

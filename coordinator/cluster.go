@@ -32,7 +32,7 @@ func (s cluster) Status(context.Context, *skeinv1.StatusRequest) (*skeinv1.Statu
 	}
 	return &skeinv1.StatusResponse{
 		Id: s.config.ID, Cluster: s.config.Cluster, Build: s.config.Build, State: st.State, LeaderId: l.ID, LeaderAddress: l.Address,
-		Term: st.Term, LastIndex: st.LastIndex, AppliedIndex: st.Applied, Addresses: addresses,
+		Term: st.Term, LastIndex: st.LastIndex, AppliedIndex: st.Applied, Addresses: addresses, Features: skeinv1.Features(),
 	}, nil
 }
 

@@ -156,6 +156,8 @@ func (c *Coordinator) spent(d fsm.Decision) ledger.Spent {
 		id = d.Job
 	case *fsm.Complete:
 		id = d.Job
+	case *fsm.Score:
+		id = d.Job
 	case *fsm.Fail:
 		id = d.Job
 	case *fsm.Cancel:

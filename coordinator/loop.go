@@ -107,6 +107,7 @@ func (c *Coordinator) turn(now time.Time) {
 		r.missed(now)
 	}
 	c.keepHistories(now, r.memory)
+	c.advanceSweeps(r)
 	r.forget(c.node.State())
 	waiting := clusterview.Turn(now, leadingCoordinator{c, r}, clusterview.Config{
 		Membership: c.config.Membership, Recovery: c.config.Recovery, Scheduler: c.config.Scheduler, StorePatience: c.config.StorePatience,

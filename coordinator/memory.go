@@ -32,12 +32,14 @@ type memory struct {
 	lines    map[string]*lines             // by job
 	history  map[string]*heardHistory      // by job
 	waiting  map[string]string             // by job, as last decided
+	features map[string][]string           // by worker, as its last hello said
 }
 
 func newMemory(now time.Time) *memory {
 	return &memory{
 		wakeup: make(chan struct{}), watchers: make(chan struct{}), heard: clusterview.New(now), sessions: map[string]context.CancelFunc{},
 		accounts: map[string]*account{}, lines: map[string]*lines{}, history: map[string]*heardHistory{}, waiting: map[string]string{},
+		features: map[string][]string{},
 	}
 }
 

@@ -32,6 +32,10 @@ var mayCall = map[string][]pki.Role{
 	skeinv1.Jobs_Lineage_FullMethodName:         users,
 	skeinv1.Histories_GetHistory_FullMethodName: users,
 
+	skeinv1.Sweeps_SubmitSweep_FullMethodName: {pki.Client, pki.Admin},
+	skeinv1.Sweeps_GetSweep_FullMethodName:    users,
+	skeinv1.Sweeps_ListSweeps_FullMethodName:  users,
+
 	skeinv1.Workers_Session_FullMethodName:  {pki.Worker},
 	skeinv1.Workers_Prepared_FullMethodName: {pki.Worker},
 	skeinv1.Workers_Publish_FullMethodName:  {pki.Worker},

@@ -31,6 +31,7 @@ type workers struct {
 const (
 	nameBytesMax = 64
 	classesMax   = 16
+	featuresMax  = 64
 	dataSetsMax  = 1024
 	// reportBytesMax bounds one message of a worker about itself or a job, lines left out: a
 	// leader keeps the newest message of each kind.
@@ -64,6 +65,7 @@ func (s workers) Session(stream skeinv1.Workers_SessionServer) error {
 	}
 	defer func() { leadership.disconnect(time.Now(), hello.GetWorker(), session) }()
 	leadership.runs(hello.GetWorker(), session, hello.GetProcess())
+	leadership.offers(hello.GetWorker(), hello.GetFeatures())
 	if err := s.register(ctx, hello); err != nil {
 		return err
 	}
@@ -110,7 +112,7 @@ func (s workers) checkHello(h *skeinv1.Hello) error {
 		return status.Errorf(codes.InvalidArgument, "worker %s: the addresses of its ring and its stream server are needed", h.GetWorker())
 	case len(h.GetNumericClasses()) == 0 || len(h.GetNumericClasses()) > classesMax || tooLong(h.GetNumericClasses()...):
 		return status.Errorf(codes.InvalidArgument, "worker %s: 1 to %d numeric classes are needed", h.GetWorker(), classesMax)
-	case tooLong(h.GetBuild(), h.GetProcess()) || h.GetMemoryBytes() < 0 || h.GetThreads() < 0:
+	case tooLong(h.GetBuild(), h.GetProcess()) || len(h.GetFeatures()) > featuresMax || tooLong(h.GetFeatures()...) || h.GetMemoryBytes() < 0 || h.GetThreads() < 0:
 		return status.Errorf(codes.InvalidArgument, "worker %s: build %.100q, %d bytes of memory, %d threads", h.GetWorker(), h.GetBuild(), h.GetMemoryBytes(), h.GetThreads())
 	}
 	return nil
@@ -337,6 +339,9 @@ func (s workers) Complete(ctx context.Context, r *skeinv1.CompleteRequest) (*ske
 	}
 	if leadership := s.leading(); leadership != nil && r.GetGeneration() == j.Generation {
 		leadership.spends(time.Now(), j.ID, j.Generation, r.GetSpent())
+	}
+	if j.Trial.Until > 0 {
+		return &skeinv1.CompleteResponse{}, s.scored(ctx, j, r)
 	}
 	reason, result := fmt.Sprintf("%d steps", j.Steps), r.GetResult()
 	var end console.Done

@@ -16,56 +16,59 @@ type Effect struct {
 	Label string `json:"label"` // the end of its path, if no other key has the same
 	// Share is how much of the variance between trials the key explains by itself, less what chance would give it.
 	Share float64 `json:"share"`
-	Best  string  `json:"best,omitempty"`  // the value, or stretch of values, with the lowest mean loss
+	Best  string  `json:"best,omitempty"`  // the value that was tried with the lowest expected loss
 	Inert bool    `json:"inert,omitempty"` // trials that differ in this key alone have the same weights
 	Text  string  `json:"text,omitempty"`  // all that in words, after the key; empty: too few trials have a result
 }
 
-// levelsMax is into how many stretches the values of a range are divided.
-const levelsMax = 4
+// trialsPerKey is about how many random trials it takes to keep the effects of keys apart.
+const trialsPerKey = 5
 
-// effects is an analysis of variance: the key that explains most is taken out of the losses first, then the next.
+// effects is an analysis of variance by least squares: the key that explains most is taken out of the losses first, then the next.
 func effects(spec *jobspec.Sweep, s State) []Effect {
 	trials := slices.DeleteFunc(slices.Clone(s.Trials), func(t Trial) bool { return len(t.Scores) == 0 })
-	list, levels := make([]Effect, len(spec.Keys)), make([][][]int, len(spec.Keys))
+	list, bases := make([]Effect, len(spec.Keys)), make([][][]float64, len(spec.Keys))
 	var left []int
 	for i, k := range spec.Keys {
-		list[i], levels[i] = Effect{Key: k.Path, Label: label(spec.Keys, k.Path), Inert: inert(trials, i)}, levelsOf(k, i, trials)
+		list[i], bases[i] = Effect{Key: k.Path, Label: label(spec.Keys, k.Path), Inert: inert(trials, i)}, basisOf(k, i, trials)
 		if list[i].Inert {
 			list[i].Text = "changed nothing: trials that differ only in it have the same weights"
-		} else if len(levels[i]) > 1 {
+		} else if len(bases[i]) > 0 {
 			left = append(left, i)
 		}
 	}
 	rest := deviations(trials)
-	total, freedom := squares(rest), len(trials)-1
+	total, freedom := dot(rest, rest), len(trials)-1
 	if total == 0 || len(trials) < 3 {
 		return list
 	}
+	gain := func(i int) float64 { // less what chance gives so many parameters
+		fitted := project(bases[i], rest)
+		explained, n := dot(fitted, fitted), len(bases[i])
+		return explained - float64(n)*(dot(rest, rest)-explained)/float64(max(len(trials)-1-n, 1))
+	}
 	var order []int
 	for len(left) > 0 {
-		gain := func(i int) float64 { return squares(means(levels[i], rest)) / float64(len(levels[i])-1) }
 		i := slices.MaxFunc(left, func(a, b int) int { return cmp.Compare(gain(a), gain(b)) })
 		left, order = slices.DeleteFunc(left, func(other int) bool { return other == i }), append(order, i)
-		fitted := means(levels[i], rest)
-		best := slices.MinFunc(levels[i], func(a, b []int) int { return cmp.Compare(fitted[a[0]], fitted[b[0]]) })
-		list[i].Share, list[i].Best = squares(fitted)/total, trials[best[0]].Values[i]
-		if last := trials[best[len(best)-1]].Values[i]; last != list[i].Best {
-			list[i].Best += " to " + last
-		}
+		fitted := project(bases[i], rest)
+		list[i].Share, list[i].Best = dot(fitted, fitted)/total, trials[slices.Index(fitted, slices.Min(fitted))].Values[i]
 		for t := range rest {
 			rest[t] -= fitted[t]
 		}
-		freedom -= len(levels[i]) - 1
+		freedom -= len(bases[i])
 	}
 	for _, i := range order {
 		e := &list[i]
 		if freedom > 0 {
-			e.Share = max(0, e.Share-float64(len(levels[i])-1)*squares(rest)/float64(freedom)/total)
+			e.Share = max(0, e.Share-float64(len(bases[i]))*dot(rest, rest)/float64(freedom)/total)
 		}
 		e.Text = fmt.Sprintf("explains %.0f %% of the differences between trials; best: %s", 100*e.Share, e.Best)
 		if e.Share < 0.05 {
 			e.Text = "mattered little: under 5 % of the differences between trials"
+		}
+		if spec.Search != jobspec.SearchGrid && len(order) > 1 && len(trials) < trialsPerKey*len(order) {
+			e.Text += " (uncertain with so few trials)"
 		}
 	}
 	return list
@@ -97,27 +100,42 @@ func inert(trials []Trial, key int) (found bool) {
 	return found
 }
 
-// levelsOf groups trials by their value of a key, in its order. Numbers that few trials share are grouped with their
-// neighbours.
-func levelsOf(k jobspec.SweepKey, key int, trials []Trial) (levels [][]int) {
-	order, distinct := make([]int, len(trials)), map[string]bool{}
-	for i, t := range trials {
-		order[i], distinct[t.Values[key]] = i, true
-	}
-	slices.SortStableFunc(order, func(a, b int) int {
-		return cmp.Compare(k.Position(trials[a].Values[key]), k.Position(trials[b].Values[key]))
-	})
-	size := 1
-	if n := len(trials); ordered(k) && len(distinct) > max(levelsMax, n/2) || len(k.Values) == 0 && len(distinct) > levelsMax {
-		size = int(math.Ceil(float64(n) / float64(min(levelsMax, n/2))))
-	}
-	for i, t := range order {
-		if n := len(levels); n == 0 || len(levels[n-1]) >= size && trials[t].Values[key] != trials[order[i-1]].Values[key] {
-			levels = append(levels, nil)
+// basisOf spans the ways in which the loss may depend on a key: a level for each value or, for numbers that few trials share,
+// a parabola, and with many trials a cubic. Its vectors have an element for each trial, a mean of 0, and are orthonormal.
+func basisOf(k jobspec.SweepKey, key int, trials []Trial) [][]float64 {
+	var values []string
+	for _, t := range trials {
+		if !slices.Contains(values, t.Values[key]) {
+			values = append(values, t.Values[key])
 		}
-		levels[len(levels)-1] = append(levels[len(levels)-1], t)
 	}
-	return levels
+	n, smooth := len(values), ordered(k) && len(values) > 4 && (len(k.Values) == 0 || 2*len(values) > len(trials))
+	if smooth {
+		n = min(3+len(trials)/16, 4)
+	} else if len(k.Values) == 0 && n > 2 && n == len(trials) {
+		n, smooth = n-1, true
+	}
+	var basis [][]float64
+	for j := range n {
+		v := make([]float64, len(trials))
+		for i, t := range trials {
+			if smooth {
+				v[i] = math.Pow(k.Position(t.Values[key]), float64(j))
+			} else if j == 0 || t.Values[key] == values[j] {
+				v[i] = 1
+			}
+		}
+		for i, known := range project(basis, v) {
+			v[i] -= known
+		}
+		if length := math.Sqrt(dot(v, v)); length > 1e-9 {
+			for i := range v {
+				v[i] /= length
+			}
+			basis = append(basis, v)
+		}
+	}
+	return basis[min(1, len(basis)):] // without the constant
 }
 
 // deviations are the losses less their mean. Outliers are clipped, or one trial that diverges would be all that is explained.
@@ -145,24 +163,21 @@ func deviations(trials []Trial) []float64 {
 	return losses
 }
 
-// means replaces each value by the mean of its level.
-func means(levels [][]int, values []float64) []float64 {
+// project is the nearest vector to values that an orthonormal basis spans.
+func project(basis [][]float64, values []float64) []float64 {
 	out := make([]float64, len(values))
-	for _, level := range levels {
-		var sum float64
-		for _, t := range level {
-			sum += values[t]
-		}
-		for _, t := range level {
-			out[t] = sum / float64(len(level))
+	for _, b := range basis {
+		along := dot(b, values)
+		for i := range out {
+			out[i] += along * b[i]
 		}
 	}
 	return out
 }
 
-func squares(values []float64) (sum float64) {
-	for _, v := range values {
-		sum += v * v
+func dot(x, y []float64) (sum float64) {
+	for i, v := range x {
+		sum += v * y[i]
 	}
 	return sum
 }

@@ -86,7 +86,7 @@ func (s State) Scored(number int, score Score) State {
 
 // Failed notes that a trial cannot go on. The winner's failure is that of the sweep.
 func (s State) Failed(number int, reason string) State {
-	if s.Over() || s.Trials[number-1].Ended() {
+	if s.Over() || s.Trials[number-1].Ended() || s.Winner != 0 && number != s.Winner {
 		return s
 	}
 	if number == s.Winner {

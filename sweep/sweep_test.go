@@ -240,3 +240,16 @@ func TestInARandomSearchOnlyTheKeyThatMattersExplainsMuch(t *testing.T) {
 		t.Errorf("%+v", keys)
 	}
 }
+
+// A Bayesian search crowds around its best trial, so a key that does nothing goes together with the one that matters.
+func TestAKeyIsNotCreditedWithTheEffectOfAnother(t *testing.T) {
+	spec := specOf(t, "{keys: {adapter.rank: [2, 8, 16], train.optimizer.learningRate: {min: 1e-4, max: 3e-2}}}")
+	var s State
+	for _, row := range []string{"16 1.47e-3 5.11", "16 9.7e-3 3.82", "2 1.5e-4 5.91", "8 0.0102 4.01", "16 7.7e-3 3.92", "16 8.3e-3 3.88", "16 0.012 3.76"} {
+		words := strings.Fields(row)
+		s.Trials = append(s.Trials, Trial{Values: words[:2], Scores: []Score{{Loss: numbers(words)[2], Weights: row}}})
+	}
+	if keys := effects(spec, s); keys[1].Share < 0.9 || keys[1].Best != "0.012" || keys[0].Share > 0.05 {
+		t.Errorf("%+v", keys)
+	}
+}

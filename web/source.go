@@ -62,7 +62,8 @@ func (c Cluster) Overview(ctx context.Context) (Overview, error) {
 	}
 	v := client.ViewNodes(nodes)
 	o.Nodes = &v
-	return o, nil
+	o.Sweeps, err = c.Sweeps(ctx)
+	return o, err
 }
 
 // Job implements [Source].

@@ -63,7 +63,7 @@ func (h *clusterRun) begin(env Env, c HostConfig) {
 	h.job, h.label, h.specHash = c.Order.GetJob(), c.Order.GetJob(), c.Order.GetSpecHash()
 	h.key, h.self, h.link, h.reached, h.saver, h.ended = allreduce.Key{}, -1, nil, nil, nil, nil
 	h.older, h.oneByOne, h.expects, h.gathers, h.slowest, h.unsound = false, false, nil, 0, -1, ""
-	h.evalHistory.known = 0
+	h.evalHistory.known, h.until = 0, c.Order.GetUntil()
 	h.took.Store(0)
 	h.told, h.spent = nil, spent{last: time.Now()}
 	if h.store != nil {

@@ -25,7 +25,7 @@ func newCancel(std streams) *cobra.Command {
 		Short: "Cancel a job",
 		Long: `Cancel active jobs. Their checkpoints stay in the store, for skein export. Canceling a
 canceled job succeeds. JOB is an id, a prefix of one, or a name that only one active
-job has.`,
+job has. The id or name of a sweep cancels all its trials.`,
 		Example: `  skein cancel pronounce-7f3a
   skein cancel pronounce --reason "wrong data"`,
 		Args: args("JOB…"),
@@ -44,6 +44,9 @@ func runCancel(ctx context.Context, std streams, cfg cancelConfig) error {
 		var errs []error
 		for _, word := range cfg.Jobs {
 			job, err := c.Find(ctx, word)
+			if id := sweepMeant(ctx, c, word, job, err); id != "" {
+				job, err = &skeinv1.Job{Id: id}, nil
+			}
 			if p := job.GetPhase(); err == nil && client.Over(p) && p != skeinv1.Phase_PHASE_CANCELED {
 				err = fmt.Errorf("job %s is over: it is %s", job.GetId(), client.Word(p))
 			}

@@ -45,6 +45,13 @@ func runDescribe(ctx context.Context, std streams, cfg describeConfig) error {
 	}
 	return cfg.cluster.with(ctx, std, func(ctx context.Context, c *client.Client) error {
 		job, err := c.Find(ctx, cfg.Job)
+		if id := sweepMeant(ctx, c, cfg.Job, job, err); id != "" {
+			result, err := clusterSweep(ctx, c, id)
+			if err != nil {
+				return err
+			}
+			return one(std, cfg.output, result, func() string { return result.text(cfg.cluster.again()) })
+		}
 		if err != nil {
 			return err
 		}

@@ -48,7 +48,9 @@ they are there already or the whole cluster is on this machine; --upload and
 worker. Names on the hub are fetched by a worker, or with --upload by this machine,
 with its token.
 
---watch follows the job to its end. Ctrl-C stops watching, never the job.
+--watch follows the job to its end. Ctrl-C stops watching, never the job. A job file
+with a sweep section becomes a sweep, whose trials the leader submits as jobs; see
+docs/SWEEPS.md.
 
 With --kube the job becomes a FineTuneJob, whose name must be unused, on a
 SkeinCluster in your kubeconfig's cluster. Nothing is uploaded: relative paths start
@@ -72,7 +74,12 @@ from the workers' shared storage.`,
 			}
 			cfg.file = job.file
 			if cfg.Job.Sweep != nil {
-				return usageError{errors.New("sweep: a cluster takes no sweep; run it with `skein train`")}
+				if c.Flags().Changed("priority") {
+					if cfg.Job.Sweep, err = cfg.Job.Sweep.With(fmt.Sprint("cluster.priority=", priority)); err != nil {
+						return err
+					}
+				}
+				return submitSweep(c.Context(), std, cfg)
 			}
 			jobs := cfg.Job.Each() // of several adapters, each is a job of its own
 			for _, one := range jobs {
@@ -131,18 +138,36 @@ func runSubmit(ctx context.Context, std streams, cfg submitConfig) error {
 	if err != nil {
 		return err
 	}
+	s, err := submissionOf(ctx, std, cfg, config)
+	if err != nil {
+		return err
+	}
+	c, err := client.New(config)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	id, leader, err := c.Submit(ctx, s)
+	if err := announce(ctx, std, cfg, submitted{"submitted", id, c.Leader(), leader}, err); err != nil || !cfg.Watch {
+		return err
+	}
+	return watch(ctx, std, c, watchConfig{cluster: cfg.cluster, Job: id, Lines: -1, output: strings.Replace(cfg.output, outputName, outputText, 1)})
+}
+
+// submissionOf makes the job's paths those of the cluster, to which it copies model and data if need be.
+func submissionOf(ctx context.Context, std streams, cfg submitConfig, config client.Config) (_ *client.Submission, err error) {
 	if cfg.Upload != nil && *cfg.Upload {
 		if cfg.Job, err = fetched(ctx, std, cfg.Job); err != nil {
-			return unsent(ctx, err)
+			return nil, unsent(ctx, err)
 		}
 	}
 	s, err := client.NewSubmission(cfg.Job)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if cfg.Request != "" {
 		if err := s.Repeat(cfg.Request); err != nil {
-			return usageError{fmt.Errorf("--request: %w", err)}
+			return nil, usageError{fmt.Errorf("--request: %w", err)}
 		}
 	}
 	copies := !config.Local()
@@ -151,20 +176,19 @@ func runSubmit(ctx context.Context, std streams, cfg submitConfig) error {
 	}
 	if config.Local() { // its workers are on this machine, too, and find only files that are here
 		if err := s.Check(vfs.OS); err != nil {
-			return inFile(err, cfg.file)
+			return nil, inFile(err, cfg.file)
 		}
 	}
 	if copies {
 		if err := upload(ctx, std, s); err != nil {
-			return unsent(ctx, err)
+			return nil, unsent(ctx, err)
 		}
 	}
-	c, err := client.New(config)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	id, leader, err := c.Submit(ctx, s)
+	return s, nil
+}
+
+// announce prints what was submitted, or words the error of the submission.
+func announce(ctx context.Context, std streams, cfg submitConfig, s submitted, err error) error {
 	if unsure, ok := errors.AsType[*client.UncertainError](err); ok {
 		return fmt.Errorf("%w: `skein jobs` shows it; the same command with --request %s asks again and makes no second one", err, unsure.Request)
 	}
@@ -173,16 +197,13 @@ func runSubmit(ctx context.Context, std streams, cfg submitConfig) error {
 	}
 	switch cfg.output {
 	case outputName:
-		fmt.Fprintln(std.out, id)
+		fmt.Fprintln(std.out, s.Job)
 	case outputJSON:
-		err = std.object(submitted{"submitted", id, c.Leader(), leader})
+		err = std.object(s)
 	default:
-		_, err = fmt.Fprintf(std.out, "%s  submitted to %s (leader %s)\n", id, c.Leader(), leader)
+		_, err = fmt.Fprintf(std.out, "%s  submitted to %s (leader %s)\n", s.Job, s.At, s.Leader)
 	}
-	if err != nil || !cfg.Watch {
-		return err
-	}
-	return watch(ctx, std, c, watchConfig{cluster: cfg.cluster, Job: id, Lines: -1, output: strings.Replace(cfg.output, outputName, outputText, 1)})
+	return err
 }
 
 // uploading is the event of a file that is copied into a job's store.

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skein-ml/skein/checkpoint"
+	"github.com/skein-ml/skein/client"
 	"github.com/skein-ml/skein/internal/console"
 	"github.com/skein-ml/skein/internal/vfs"
 	"github.com/skein-ml/skein/sweep"
@@ -64,8 +65,21 @@ func runSweep(ctx context.Context, std streams, cfg sweepConfig) error {
 	return err
 }
 
-// findSweep reads the sweep that a word means: a folder, or the newest of that name in the default store.
-func findSweep(_ context.Context, _ streams, cfg sweepConfig) (sweepResult, error) {
+// findSweep reads the sweep that a word means: one of the cluster, if that is named; a folder; or the newest of that name
+// in the default store.
+func findSweep(ctx context.Context, std streams, cfg sweepConfig) (result sweepResult, err error) {
+	if cfg.cluster.named() && !strings.ContainsAny(cfg.Sweep, `/\`) {
+		err := cfg.cluster.with(ctx, std, func(ctx context.Context, c *client.Client) error {
+			found, err := c.FindSweep(ctx, cfg.Sweep)
+			if found.ID != "" {
+				result, err = clusterSweep(ctx, c, found.ID)
+			}
+			return err
+		})
+		if err != nil || result.ID != "" {
+			return result, err
+		}
+	}
 	dirs := []string{cfg.Sweep}
 	if !strings.ContainsAny(cfg.Sweep, `/\`) {
 		dirs = append(dirs, filepath.Join(defaultStore, cfg.Sweep))
@@ -85,6 +99,9 @@ func findSweep(_ context.Context, _ streams, cfg sweepConfig) (sweepResult, erro
 		if !errors.Is(err, fs.ErrNotExist) {
 			return sweepResult{}, err
 		}
+	}
+	if cfg.cluster.named() {
+		return sweepResult{}, ambiguousError{fmt.Errorf("there is no sweep %q in the cluster or in ./%s", cfg.Sweep, defaultStore)}
 	}
 	return sweepResult{}, ambiguousError{fmt.Errorf("there is no sweep %q in ./%s; name its folder, or its cluster with --coordinator", cfg.Sweep, defaultStore)}
 }
@@ -110,11 +127,16 @@ func (r sweepResult) print(std streams, output, again string) error {
 	if output == outputJSON {
 		return std.object(r)
 	}
+	_, err := fmt.Fprint(std.out, "\n"+r.text(again))
+	return err
+}
+
+func (r sweepResult) text(again string) string {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%-11s %s\n", name, fmt.Sprintf(format, args...))
 	}
-	b.WriteString("\n" + r.Text())
+	b.WriteString(r.Text())
 	if r.Phase != sweep.Done {
 		line(r.Phase, "%d of %d trials have started", len(r.Trials), r.Planned)
 	}
@@ -133,6 +155,5 @@ func (r sweepResult) print(std streams, output, again string) error {
 	if r.Store != "" && r.Phase == sweep.Done {
 		line("store", "%s has each trial's checkpoint, and may be deleted once the result is kept", name)
 	}
-	_, err := fmt.Fprint(std.out, b.String())
-	return err
+	return b.String()
 }

@@ -68,6 +68,9 @@ func runWait(ctx context.Context, std streams, cfg waitConfig) error {
 			finding = within
 		}
 		job, err := c.Find(finding, cfg.Job)
+		if id := sweepMeant(finding, c, cfg.Job, job, err); id != "" {
+			return waitSweep(ctx, within, std, c, id, cfg)
+		}
 		if err != nil && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) {
 			return timeoutError{fmt.Errorf("the coordinators do not have job %s after %s; `kubectl describe finetunejob %s` says why", cfg.Job, cfg.Timeout, cfg.Job)}
 		}

@@ -48,6 +48,10 @@ func runWatch(ctx context.Context, std streams, cfg watchConfig) error {
 	cfg.cluster.kube.patient = true
 	return cfg.cluster.with(ctx, std, func(ctx context.Context, c *client.Client) error {
 		job, err := c.Find(ctx, cfg.Job)
+		if id := sweepMeant(ctx, c, cfg.Job, job, err); id != "" {
+			cfg.Job = id
+			return watchSweep(ctx, std, c, cfg)
+		}
 		if err != nil {
 			return err
 		}

@@ -81,7 +81,7 @@ func (h *View) assignment(s *fsm.State, j *fsm.Job, own *fsm.Place, w *fsm.Worke
 	a := &skeinv1.Assignment{
 		Job: j.ID, Generation: g.Generation, Resolved: j.Resolved, SpecHash: j.SpecHash, Ranks: Ranks(own.Ranks),
 		Members: Members(s, g.Placement), Resume: Checkpoint(j.Resume), DataServers: h.servers(s, j.DataHash, w),
-		Mirror: j.Mirror && len(g.Placement) > 1,
+		Mirror: j.Mirror && len(g.Placement) > 1, Until: j.Trial.Until,
 	}
 	if l := g.Live; l != nil {
 		a.Live, a.After, a.Target, a.Decision = true, l.After, l.Target, l.Decision

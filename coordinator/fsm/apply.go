@@ -114,7 +114,7 @@ func (s *State) newID(name, request string) string {
 	digits := hex.EncodeToString(sum[:])
 	for n := 4; ; n += 2 {
 		id := name + "-" + digits[:n]
-		if s.Jobs[id] == nil {
+		if s.Jobs[id] == nil && s.Sweeps[id] == nil {
 			return id
 		}
 		invariant.Check(n < len(digits), "two requests with one hash")

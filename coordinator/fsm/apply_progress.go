@@ -79,6 +79,7 @@ func (d *Complete) apply(s *State, index uint64, e Entry) (string, error) {
 	j.Result, j.Placement, j.Live = d.Result, nil, nil
 	j.Ledger.End(e.At, j.spent(e), true)
 	s.put(j)
+	s.trialEnded(&j, index)
 	return d.Job, nil
 }
 
@@ -104,6 +105,9 @@ func (d *Fail) apply(s *State, index uint64, e Entry) (string, error) {
 }
 
 func (d *Cancel) apply(s *State, index uint64, e Entry) (string, error) {
+	if w := s.Sweeps[d.Job]; w != nil {
+		return d.Job, s.cancelSweep(w, index, e)
+	}
 	j, err := s.job(d.Job)
 	if err != nil {
 		return d.Job, err
@@ -122,6 +126,7 @@ func (s *State) end(j Job, to Phase, index uint64, e Entry) error {
 	j.Placement, j.Live, j.Parked = nil, nil, Parked{}
 	j.Ledger.End(e.At, j.spent(e), false)
 	s.put(j)
+	s.trialEnded(&j, index)
 	return nil
 }
 

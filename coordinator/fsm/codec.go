@@ -133,7 +133,7 @@ func (s *State) index() error {
 			return fmt.Errorf("worker %q is not whole", name)
 		}
 	}
-	return nil
+	return s.checkSweeps()
 }
 
 // frame puts magic, version and length before a body and a checksum behind it.

@@ -138,7 +138,7 @@ type Diverge struct {
 	Mirror     string `json:"mirror"` // worker that mirrored it
 }
 
-// Cancel ends a job because someone asked.
+// Cancel ends a job, or a sweep, because someone asked.
 type Cancel struct {
 	Job string `json:"job"`
 }
@@ -178,6 +178,9 @@ var kinds = map[string]func() Decision{
 	"register": func() Decision { return new(Register) },
 	"drain":    func() Decision { return new(Drain) },
 	"remove":   func() Decision { return new(Remove) },
+	"sweep":    func() Decision { return new(SubmitSweep) },
+	"advance":  func() Decision { return new(Advance) },
+	"score":    func() Decision { return new(Score) },
 }
 
 // Kind implements Decision.

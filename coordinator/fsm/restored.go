@@ -1,6 +1,9 @@
 package fsm
 
-import "fmt"
+import (
+	"fmt"
+	"maps"
+)
 
 // restoreGap is how far generations and the log's index jump when a backup is restored: decisions since the
 // backup are forgotten, and no other decision may get the number of a forgotten one. A client that watches
@@ -15,7 +18,7 @@ const restoreGap = 1_000_000
 func (s *State) Restored(at int64) *State {
 	out := New()
 	out.Epoch = uint64(max(at, int64(s.Epoch)+1, 1))
-	out.Index = s.Index + restoreGap
+	out.Index, out.Sweeps = s.Index+restoreGap, maps.Clone(s.Sweeps)
 	e := Entry{At: at, Reason: "the coordinators were restored from a backup"}
 	for id, old := range s.Jobs {
 		j := *old

@@ -43,6 +43,8 @@ type State struct {
 	Jobs map[string]*Job `json:"jobs"`
 	// Workers by name. A worker in here is believed to be alive; the leader looks.
 	Workers map[string]*Worker `json:"workers"`
+	// Sweeps by id; nil before the first.
+	Sweeps map[string]*Sweep `json:"sweeps,omitempty"`
 
 	// requests maps the id of a submission to its job: always what Jobs says.
 	requests map[string]string
@@ -115,6 +117,9 @@ type Job struct {
 	// Published are the newest checkpoints, ascending by step; not empty once resolved.
 	Published      []Checkpoint `json:"published,omitempty"`
 	PublishedIndex uint64       `json:"publishedIndex,omitempty"` // log index of the newest
+
+	// Trial is its place in a sweep; zero: it has none.
+	Trial Trial `json:"trial,omitzero"`
 
 	// Ledger is where its time went.
 	Ledger ledger.Ledger `json:"ledger,omitzero"`
@@ -234,7 +239,7 @@ func New() *State {
 
 // Clone returns a state that later entries do not change.
 func (s *State) Clone() *State {
-	return &State{Index: s.Index, Epoch: s.Epoch, Jobs: maps.Clone(s.Jobs), Workers: maps.Clone(s.Workers), requests: maps.Clone(s.requests)}
+	return &State{Index: s.Index, Epoch: s.Epoch, Jobs: maps.Clone(s.Jobs), Workers: maps.Clone(s.Workers), Sweeps: maps.Clone(s.Sweeps), requests: maps.Clone(s.requests)}
 }
 
 // Queue lists the jobs in the order in which they get workers: by priority, then by

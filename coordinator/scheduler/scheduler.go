@@ -115,6 +115,8 @@ func Decide(now time.Time, s *fsm.State, seen Seen, c Config) Decision {
 		case j.Phase == fsm.Preparing:
 			d.prepare(j)
 		case j.Phase != fsm.Queued:
+		case j.Paused && d.s.AtRung(j):
+			d.wait(j, "waits for the other trials of sweep %s", j.Trial.Sweep)
 		case j.Paused:
 			d.wait(j, "is paused; `skein resume %s` lets it go on", j.ID)
 		case seen.Hold[j.ID]:

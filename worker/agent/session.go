@@ -233,7 +233,7 @@ func (a *agent) hello() *skeinv1.Hello {
 	return &skeinv1.Hello{
 		Cluster: c.Cluster, Worker: c.Name, Incarnation: a.incarnation, Node: c.Node, Zone: c.Zone, Build: c.Build, RingAddress: a.ringAddress,
 		StreamAddress: a.streamAddress, NumericClasses: c.Classes, MemoryBytes: c.Memory, Threads: int32(c.Threads),
-		Process: machine.Process(),
+		Process: machine.Process(), Features: skeinv1.Features(),
 	}
 }
 

@@ -383,6 +383,7 @@ type StatusResponse struct {
 	LastIndex     uint64                 `protobuf:"varint,8,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	AppliedIndex  uint64                 `protobuf:"varint,9,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	Addresses     []string               `protobuf:"bytes,10,rep,name=addresses,proto3" json:"addresses,omitempty"` // of all coordinators that this one knows to be members
+	Features      []string               `protobuf:"bytes,11,rep,name=features,proto3" json:"features,omitempty"`   // what this build can do and older ones cannot: sweeps
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -483,6 +484,13 @@ func (x *StatusResponse) GetAppliedIndex() uint64 {
 func (x *StatusResponse) GetAddresses() []string {
 	if x != nil {
 		return x.Addresses
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetFeatures() []string {
+	if x != nil {
+		return x.Features
 	}
 	return nil
 }
@@ -855,7 +863,7 @@ const file_skein_v1_cluster_proto_rawDesc = "" +
 	"\rNodesResponse\x129\n" +
 	"\fcoordinators\x18\x01 \x03(\v2\x15.skein.v1.CoordinatorR\fcoordinators\x12.\n" +
 	"\aworkers\x18\x02 \x03(\v2\x14.skein.v1.WorkerNodeR\aworkers\"\x0f\n" +
-	"\rStatusRequest\"\xa0\x02\n" +
+	"\rStatusRequest\"\xbc\x02\n" +
 	"\x0eStatusResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x14\n" +
@@ -868,7 +876,8 @@ const file_skein_v1_cluster_proto_rawDesc = "" +
 	"last_index\x18\b \x01(\x04R\tlastIndex\x12#\n" +
 	"\rapplied_index\x18\t \x01(\x04R\fappliedIndex\x12\x1c\n" +
 	"\taddresses\x18\n" +
-	" \x03(\tR\taddresses\"A\n" +
+	" \x03(\tR\taddresses\x12\x1a\n" +
+	"\bfeatures\x18\v \x03(\tR\bfeatures\"A\n" +
 	"\x15AddCoordinatorRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"\x18\n" +

@@ -36,8 +36,9 @@ type Hello struct {
 	NumericClasses []string               `protobuf:"bytes,8,rep,name=numeric_classes,json=numericClasses,proto3" json:"numeric_classes,omitempty"` // such as "amx-bf16 r1", the preferred first
 	MemoryBytes    int64                  `protobuf:"varint,9,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`         // that a job may use
 	Threads        int32                  `protobuf:"varint,10,opt,name=threads,proto3" json:"threads,omitempty"`
-	Zone           string                 `protobuf:"bytes,11,opt,name=zone,proto3" json:"zone,omitempty"`       // of the machine: what is lost together with others beside it; empty: not known
-	Process        string                 `protobuf:"bytes,12,opt,name=process,proto3" json:"process,omitempty"` // for a leader on the same machine: machine, process namespace and number; empty: not known
+	Zone           string                 `protobuf:"bytes,11,opt,name=zone,proto3" json:"zone,omitempty"`         // of the machine: what is lost together with others beside it; empty: not known
+	Process        string                 `protobuf:"bytes,12,opt,name=process,proto3" json:"process,omitempty"`   // for a leader on the same machine: machine, process namespace and number; empty: not known
+	Features       []string               `protobuf:"bytes,13,rep,name=features,proto3" json:"features,omitempty"` // what this build can do and older ones cannot: sweeps
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -154,6 +155,13 @@ func (x *Hello) GetProcess() string {
 		return x.Process
 	}
 	return ""
+}
+
+func (x *Hello) GetFeatures() []string {
+	if x != nil {
+		return x.Features
+	}
+	return nil
 }
 
 type Heartbeat struct {
@@ -784,9 +792,12 @@ type Assignment struct {
 	YieldRequest uint64 `protobuf:"varint,16,opt,name=yield_request,json=yieldRequest,proto3" json:"yield_request,omitempty"`
 	// Stop at once, keep what is in memory, and report it. Also to a worker that is not in
 	// a generation any more, for a job that waits: keep it, and report it in each session.
-	Seal          bool   `protobuf:"varint,17,opt,name=seal,proto3" json:"seal,omitempty"`
-	After         uint64 `protobuf:"varint,19,opt,name=after,proto3" json:"after,omitempty"`   // of a live one: the generation that the state was sealed in; what a worker keeps of any other is of no use
-	Mirror        bool   `protobuf:"varint,18,opt,name=mirror,proto3" json:"mirror,omitempty"` // each worker keeps the state of the ranks of the one before it in the ring
+	Seal   bool   `protobuf:"varint,17,opt,name=seal,proto3" json:"seal,omitempty"`
+	After  uint64 `protobuf:"varint,19,opt,name=after,proto3" json:"after,omitempty"`   // of a live one: the generation that the state was sealed in; what a worker keeps of any other is of no use
+	Mirror bool   `protobuf:"varint,18,opt,name=mirror,proto3" json:"mirror,omitempty"` // each worker keeps the state of the ranks of the one before it in the ring
+	// Of a trial of a sweep: the share of its steps after which it is scored, and Complete is called with the score. 0: the
+	// job goes to its end.
+	Until         float64 `protobuf:"fixed64,20,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -952,6 +963,13 @@ func (x *Assignment) GetMirror() bool {
 		return x.Mirror
 	}
 	return false
+}
+
+func (x *Assignment) GetUntil() float64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
 }
 
 // Source is who holds a rank's state when a live generation begins.
@@ -2307,7 +2325,7 @@ var File_skein_v1_workers_proto protoreflect.FileDescriptor
 
 const file_skein_v1_workers_proto_rawDesc = "" +
 	"\n" +
-	"\x16skein/v1/workers.proto\x12\bskein.v1\x1a\x12skein/v1/job.proto\"\xe3\x02\n" +
+	"\x16skein/v1/workers.proto\x12\bskein.v1\x1a\x12skein/v1/job.proto\"\xff\x02\n" +
 	"\x05Hello\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12 \n" +
@@ -2321,7 +2339,8 @@ const file_skein_v1_workers_proto_rawDesc = "" +
 	"\athreads\x18\n" +
 	" \x01(\x05R\athreads\x12\x12\n" +
 	"\x04zone\x18\v \x01(\tR\x04zone\x12\x18\n" +
-	"\aprocess\x18\f \x01(\tR\aprocess\"\xd1\x01\n" +
+	"\aprocess\x18\f \x01(\tR\aprocess\x12\x1a\n" +
+	"\bfeatures\x18\r \x03(\tR\bfeatures\"\xd1\x01\n" +
 	"\tHeartbeat\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x1b\n" +
 	"\tdata_sets\x18\x02 \x03(\tR\bdataSets\x12\x10\n" +
@@ -2364,7 +2383,7 @@ const file_skein_v1_workers_proto_rawDesc = "" +
 	"\vPreparation\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
-	"\x04spec\x18\x03 \x01(\fR\x04spec\"\xc4\x04\n" +
+	"\x04spec\x18\x03 \x01(\fR\x04spec\"\xda\x04\n" +
 	"\n" +
 	"Assignment\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1e\n" +
@@ -2388,7 +2407,8 @@ const file_skein_v1_workers_proto_rawDesc = "" +
 	"\ryield_request\x18\x10 \x01(\x04R\fyieldRequest\x12\x12\n" +
 	"\x04seal\x18\x11 \x01(\bR\x04seal\x12\x14\n" +
 	"\x05after\x18\x13 \x01(\x04R\x05after\x12\x16\n" +
-	"\x06mirror\x18\x12 \x01(\bR\x06mirror\"4\n" +
+	"\x06mirror\x18\x12 \x01(\bR\x06mirror\x12\x14\n" +
+	"\x05until\x18\x14 \x01(\x01R\x05until\"4\n" +
 	"\x06Source\x12\x12\n" +
 	"\x04rank\x18\x01 \x01(\x05R\x04rank\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\"\x90\x02\n" +

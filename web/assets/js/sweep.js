@@ -84,8 +84,8 @@ export class SweepView {
         el('th', { scope: 'row' }, job ? el('a', { href: '#/jobs/' + encodeURIComponent(t.job) }, t.name) : t.name),
         ...s.keys.map((k) => el('td', { class: 'value' }, t.values[k.key])),
         el('td', {}, steps ? count(step) + ' / ' + count(steps) : '–'),
-        el('td', {}, loss?.toFixed(4) ?? '–'),
-        el('td', { title: t.within && `${t.within.low.toFixed(3)} to ${t.within.high.toFixed(3)}` }, t.within && loss !== undefined && stretch(x(t.within.low), x(loss), x(t.within.high))),
+        el('td', {}, loss?.toFixed(4) ?? '–', t.within && el('small', {}, ` ${t.within.low.toFixed(3)} to ${t.within.high.toFixed(3)}`)),
+        el('td', {}, t.within && loss !== undefined && stretch(x(t.within.low), x(loss), x(t.within.high))),
         el('td', { title: d && `${signed(d.within.low, 3)} to ${signed(d.within.high, 3)}` }, d ? signed(d.by) + ' ' : '', d && el('small', {}, d.verdict)),
         el('td', { title: t.why }, el('span', { class: 'chip ' + (looks[t.state] ?? '') }, t.state))));
     });

@@ -1,0 +1,7 @@
+package skeinv1
+
+// FeatureSweeps is said by coordinators that know sweeps, and by workers that hold a trial at its rung.
+const FeatureSweeps = "sweeps"
+
+// Features is what this build can do and older ones of the same protocol cannot.
+func Features() []string { return []string{FeatureSweeps} }
