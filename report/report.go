@@ -19,6 +19,7 @@ import (
 	"github.com/skein-ml/skein/client"
 	"github.com/skein-ml/skein/internal/console"
 	"github.com/skein-ml/skein/internal/curve"
+	"github.com/skein-ml/skein/internal/delta"
 )
 
 // Report is what is told of a job.
@@ -31,6 +32,8 @@ type Report struct {
 	Chain   []Link  // its checkpoints, ascending
 	Build   string  // version of this program
 	Made    time.Time
+
+	Delta *delta.Report // how far its weights have moved; nil: not known
 }
 
 // Link is a checkpoint in what made the weights.
@@ -83,13 +86,14 @@ type view struct {
 	Lineage         []fact
 	Chain           []Link
 	Build, Made     string
+	Delta           *deltaView
 }
 
 func (r *Report) view() view {
 	j := r.Job
 	v := view{
 		Name: j.Name, ID: j.ID, Phase: j.Phase, Verdict: j.Verdict(r.History), Charts: charts(r.History), Chain: newest(r.Chain), Build: r.Build,
-		Made: r.Made.Format("2 January 2006, 15:04 MST"),
+		Made: r.Made.Format("2 January 2006, 15:04 MST"), Delta: newDeltaView(r.Delta),
 	}
 	if j.Phase == "failed" {
 		v.Reason = j.Reason

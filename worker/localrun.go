@@ -226,7 +226,7 @@ func (r *localRun) handOver(ctx context.Context) error {
 	if err != nil {
 		return vfs.AdviseOnSpace(err) // the step is published: the next run exports it
 	}
-	done := r.summary()
+	done := r.summary(ctx)
 	r.Tell(done)
 	r.out = Outcome{Done: done, Dir: r.export}
 	return nil

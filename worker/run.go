@@ -7,6 +7,7 @@
 package worker
 
 import (
+	"context"
 	"time"
 
 	"github.com/skein-ml/skein/allreduce"
@@ -77,7 +78,7 @@ func (r *run) stepped(res trainer.Result, tokens int64) console.Step {
 func due(step, every int64) bool { return every > 0 && step%every == 0 }
 
 // summary is the event that ends a job.
-func (r *run) summary() console.Done {
+func (r *run) summary(ctx context.Context) console.Done {
 	exported := r.evalHistory.exported
 	done := console.Done{
 		Steps: r.tr.StepsDone(), Stopped: r.endedEarly(), Tokens: r.tokens, Targets: r.store.Targets(), Seconds: r.seconds(), Exported: vfs.Address(r.export),
@@ -96,6 +97,10 @@ func (r *run) summary() console.Done {
 	done.Best, done.Doubt = r.best().Step, r.store.Doubt(exported)
 	if r.Spec.Job.KeepsBest() {
 		done.ExportedStep = exported
+	}
+	var err error
+	if done.Delta, err = r.store.Delta(ctx, exported); err != nil && ctx.Err() == nil { // the job is done all the same
+		r.Note("how far the weights have moved is not measured: %v", err)
 	}
 	return done
 }

@@ -69,7 +69,7 @@ func (h *clusterRun) finish(ctx context.Context) error {
 	if err := h.store.Export(ctx, step, h.export); err != nil {
 		return vfs.AdviseOnSpace(err)
 	}
-	done := h.summary()
+	done := h.summary(ctx)
 	if c := h.store.Counts(); c.Tokens > 0 {
 		done.Tokens = c.Tokens
 	}
@@ -77,6 +77,9 @@ func (h *clusterRun) finish(ctx context.Context) error {
 	h.spent.lap(&h.spent.evaluation)
 	if err := h.Complete(ctx, console.Marshal(done), h.spent.message()); err != nil {
 		return err
+	}
+	if len(console.Marshal(done)) > skeinv1.LineBytesMax { // of hundreds of layers; the result has them
+		done.Delta = nil
 	}
 	h.Tell(done)
 	return nil

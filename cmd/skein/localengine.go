@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,12 @@ func (localEngine) env(class string, threads int, cache string, emit func(consol
 	if err != nil {
 		return worker.Env{}, nil, err
 	}
-	return worker.Env{FS: vfs.OS, Device: dev, Program: version, CacheDir: cache, MemoryFree: memoryFor(dev, m.MemoryFree), Emit: emit}, dev, nil
+	return worker.Env{FS: vfs.OS, Device: dev, Program: version, CacheDir: cache, MemoryFree: memoryFor(dev, m.MemoryFree), Emit: emit, OpenProcessor: processor(threads)}, dev, nil
+}
+
+// processor opens the host's processor with so many threads, or if that is 0, with those that are asked for.
+func processor(usual int) func(threads int) (device.Device, error) {
+	return func(threads int) (device.Device, error) { return cpu.New(cpu.Options{Threads: cmp.Or(usual, threads)}) }
 }
 
 // jobEnv is env for a job.
@@ -408,6 +414,6 @@ func newTasks(dir string, memory int64, threads, gpu int, traces *otlp.Collector
 	return agent.Bind(worker.Env{
 		Traces: traces,
 		FS:     vfs.OS, Program: version, CacheDir: filepath.Join(dir, "data"), MemoryFree: memory, Cluster: true,
-		OpenDevice: func(class string) (device.Device, error) { return openDevice(class, threads, gpu) },
+		OpenDevice: func(class string) (device.Device, error) { return openDevice(class, threads, gpu) }, OpenProcessor: processor(threads),
 	})
 }

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -13,10 +15,13 @@ import (
 	"github.com/skein-ml/skein/checkpoint"
 	"github.com/skein-ml/skein/client"
 	"github.com/skein-ml/skein/internal/console"
+	"github.com/skein-ml/skein/internal/delta"
+	"github.com/skein-ml/skein/internal/machine"
 	"github.com/skein-ml/skein/internal/vfs"
 	"github.com/skein-ml/skein/jobspec"
 	skeinv1 "github.com/skein-ml/skein/proto/skein/v1"
 	"github.com/skein-ml/skein/report"
+	"github.com/skein-ml/skein/worker/admit"
 	"github.com/skein-ml/skein/worker/publish"
 )
 
@@ -27,8 +32,8 @@ func newReport(std streams) *cobra.Command {
 		Use:   "report JOB|STORE",
 		Short: "Write a job's report as one HTML file",
 		Long: `Write a self-contained HTML report: whether the job learned, curves, answers before
-and after, data, settings, cost and weight hashes. JOB and STORE are as in skein
-export; a running job is reported up to its current step.`,
+and after, how far each layer has moved, data, settings, cost and weight hashes. JOB
+and STORE are as in skein export; a running job is reported up to its current step.`,
 		Example: `  skein report pronounce
   skein report pronounce-7f3a --out pronounce.html --coordinator 10.0.0.1:7401`,
 		Args: args("JOB|STORE"),
@@ -88,7 +93,33 @@ func findReport(ctx context.Context, std streams, cluster clusterFlags, word str
 		return nil, err
 	}
 	r, err := storeReport(store)
-	return r, whichStore(err)
+	if err == nil {
+		r.Delta = storeDelta(ctx, std, store)
+	}
+	return r, cmp.Or(whichStore(err), ctx.Err())
+}
+
+// storeDelta measures how far the exported step of a store, or else the newest, is from the base model. Without the base
+// the report does without.
+func storeDelta(ctx context.Context, std streams, store string) *delta.Report {
+	l, err := checkpoint.ReadLineage(vfs.OS, filepath.Join(store, checkpoint.LineageName))
+	if err != nil || lastStep(l) == 0 {
+		return nil
+	}
+	step := int64(-1)
+	for _, r := range l.Results {
+		if r.Name == checkpoint.ExportedName && r.Step == lastStep(l) {
+			step = int64(r.Value)
+		}
+	}
+	progress := std.progress("reading the weights")
+	defer progress.Close()
+	env := admit.Env{FS: vfs.OS, Emit: progress.Emit, OpenProcessor: processor(machine.Look(".").Threads())}
+	d, err := publish.DeltaIn(ctx, env, store, step)
+	if err != nil && ctx.Err() == nil {
+		env.Note("the report does not say how far the weights have moved: %v", err)
+	}
+	return d
 }
 
 func clusterReport(ctx context.Context, c *client.Client, word string) (*report.Report, error) {
@@ -113,7 +144,7 @@ func clusterReport(ctx context.Context, c *client.Client, word string) (*report.
 		r.Chain = append(r.Chain, report.Link{Step: p.GetStep(), Weights: p.GetWeights()})
 	}
 	if end, ok := client.Result(got.GetJob()); ok {
-		r.Tokens, r.Seconds = end.Tokens, end.Seconds
+		r.Tokens, r.Seconds, r.Delta = end.Tokens, end.Seconds, end.Delta
 	} else if p := r.Job.Progress; p != nil {
 		r.Tokens = p.Tokens
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/skein-ml/skein/internal/delta"
 )
 
 // Event is something that happened in a run. The fields of an implementation are its JSON; Line is its text, without
@@ -417,6 +419,8 @@ type Done struct {
 	StoreBytes   int64    `json:"storeBytes,omitempty"` // size of the checkpoints
 	Removable    string   `json:"-"`                    // folder that may be deleted to free this space
 	Next         string   `json:"-"`                    // a command to run next
+
+	Delta *delta.Report `json:"delta,omitempty"` // how far the exported weights are from the base's; nil: not measured
 }
 
 // Name implements Event.

@@ -43,7 +43,7 @@ const policy = `
 	# Compute. A device knows no model, a model knows one device: the interface.
 	device < device/cpu, device/devicetest
 	device/cpu < device/opaque
-	device < device/cuda
+	device < device/cuda, model/spectrum
 	model/config < model/adapter
 	device, model/config, model/adapter < model
 	NONE < model/loss
@@ -76,7 +76,8 @@ const policy = `
 	worker/pretrained, eval < worker/replay
 	data < worker/reference
 	worker/trainer, worker/replay, worker/reference, eval/reward, data/check < worker/admit
-	worker/admit < worker/publish, worker/forecast
+	worker/admit, model/spectrum < worker/publish
+	worker/admit < worker/forecast
 	worker/admit, worker/measure, eval/compare, eval/mistake, eval/skills, eval/task, eval/judge < worker/inference
 	worker/inference < worker/rollout
 	worker/publish, worker/rollout, sweep < worker

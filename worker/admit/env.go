@@ -3,6 +3,7 @@ package admit
 import (
 	"fmt"
 	"math"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -40,6 +41,9 @@ type Env struct {
 	// OpenDevice opens a device for a job of a cluster, which then closes the device. The class is a numeric class, or
 	// "" for the best one. Device is nil if OpenDevice is set.
 	OpenDevice func(class string) (device.Device, error)
+	// OpenProcessor opens a device on the host's processor, beside the job's own, to measure how far the weights have moved;
+	// nil: that is not measured. 0 threads leaves their number to it.
+	OpenProcessor func(threads int) (device.Device, error)
 }
 
 // Tell emits an event, if anybody listens.
@@ -67,6 +71,15 @@ func (e *Env) UseDevice(class string) (done func() error, err error) {
 		return nil, err
 	}
 	return e.Device.Close, nil
+}
+
+// Offline returns surroundings in which nothing is fetched from a hub: what is not in its cache is an error.
+func (e Env) Offline() Env {
+	if e.Hub.Endpoint == "" {
+		e.Hub = hub.Environment(os.Getenv)
+	}
+	e.Hub.Offline = true
+	return e
 }
 
 // workers is the least number of workers that a job runs on.

@@ -3,6 +3,7 @@ import { el, list, say, still } from './dom.js';
 import * as api from './api.js';
 import { Chart } from './chart.js';
 import { Controls } from './controls.js';
+import { DeltaView } from './delta.js';
 import { ago, bytes, clock, count, duration, loss, percent, title } from './format.js';
 import { chip, over, result } from './jobs.js';
 import { Log } from './log.js';
@@ -64,6 +65,7 @@ export class JobView {
     this.answerPart = el('section', { hidden: true }, el('h2', {}, 'Answers'), el('div', { class: 'wide' }, el('table', { class: 'answers' }, el('thead', {}, this.answersHead), this.answers)));
     this.lines = new Log(id);
     this.settings = new Settings();
+    this.delta = new DeltaView();
     /** @type {Detail|null} */
     this.last = null;
     /** @type {Detail|null} */
@@ -76,7 +78,7 @@ export class JobView {
       el('div', { class: 'columns' },
         el('section', {}, el('h2', {}, 'What happened'), this.events),
         el('section', {}, el('h2', {}, 'Workers'), this.workers, this.safety, el('h2', {}, 'Where the time went'), this.time, this.timeKey)),
-      this.answerPart, this.settings.node, this.lines.node);
+      this.answerPart, this.delta.node, this.settings.node, this.lines.node);
   }
 
   /** @param {api.Overview} o */
@@ -95,6 +97,7 @@ export class JobView {
     this.placed(j, Boolean(o.nodes));
     this.spent(j);
     this.answered(own.history.answers);
+    this.delta.update(result(j).delta);
     this.settings.update(j, other?.job ?? null);
     await this.lines.load(over(j));
     return over(j) ? 10_000 : 2000;
