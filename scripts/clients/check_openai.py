@@ -44,6 +44,14 @@ assert [c.step_number for c in checkpoints] == [120, 90, 60] and answer(checkpoi
 assert [j.id for j in jobs.list(metadata={"team": "a"})] == [job.id]
 assert job.fine_tuned_model in [m.id for m in client.models.list()]
 
+pair = {"input": {"messages": question}, "preferred_output": [{"role": "assistant", "content": "Hi."}], "non_preferred_output": [{"role": "assistant", "content": "No."}]}
+pairs = client.files.create(file=("pairs.jsonl", (json.dumps(pair) + "\n").encode() * 4), purpose="fine-tune")
+dpo = jobs.create(model=job.fine_tuned_model, training_file=pairs.id, method={"type": "dpo", "dpo": {"hyperparameters": {"beta": "auto", "n_epochs": 2}}})
+while dpo.status not in ("succeeded", "failed", "cancelled"):
+    time.sleep(0.2)
+    dpo = jobs.retrieve(dpo.id)
+assert dpo.status == "succeeded" and dpo.method.dpo.hyperparameters.beta == 0.1 and answer(dpo.fine_tuned_model), dpo
+
 loose = openai.OpenAI().fine_tuning.jobs  # the client's types lack the status "paused", which OpenAI's reference has
 again = loose.create(model=job.fine_tuned_model, training_file=train.id, hyperparameters={"n_epochs": 50})
 assert [loose.pause(again.id).status, loose.resume(again.id).status != "paused", loose.cancel(again.id).status] == ["paused", True, "cancelled"]

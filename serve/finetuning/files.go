@@ -168,13 +168,11 @@ func (s *Service) checkFirstRow(ctx context.Context, f *file) error {
 	if err != nil {
 		return err
 	}
-	if _, f.Pairs = keys["preferred_output"]; f.Pairs {
-		return nil
-	}
+	f.Pairs = keys["preferred_output"] != nil || keys["chosen"] != nil
 	fault := "it has no rows"
 	if _, batch := keys["custom_id"]; batch && keys["body"] != nil {
 		fault = "its rows are requests for the Batch API"
-	} else if err := data.Examples(ctx, vfs.OS, data.Spec{Train: []string{s.contentPath(f.ID)}}, false, func(data.Example) bool {
+	} else if err := data.Examples(ctx, vfs.OS, s.dataSpec(f.ID, f.Pairs), false, func(data.Example) bool {
 		fault = ""
 		return false
 	}); err != nil {
@@ -183,8 +181,19 @@ func (s *Service) checkFirstRow(ctx context.Context, f *file) error {
 	if fault == "" {
 		return nil
 	}
-	return invalid("file", `%s is no training data: %s; each line is a chat, as {"messages": [{"role": "user", "content": …}, {"role": "assistant", "content": …}]}`, f.Name, fault).
-		withCode(http.StatusBadRequest, "invalid_file_format")
+	row := `a chat, as {"messages": [{"role": "user", "content": …}, {"role": "assistant", "content": …}]}`
+	if f.Pairs {
+		row = `a pair, as {"input": {"messages": […]}, "preferred_output": […], "non_preferred_output": […]}`
+	}
+	return invalid("file", "%s is no training data: %s; each line is %s", f.Name, fault, row).withCode(http.StatusBadRequest, "invalid_file_format")
+}
+
+func (s *Service) dataSpec(id string, pairs bool) data.Spec {
+	spec := data.Spec{Train: []string{s.contentPath(id)}}
+	if pairs {
+		spec.Purpose = data.Pairs
+	}
+	return spec
 }
 
 // firstKeys are the keys of a file's first line, if that is a JSON object of an ordinary size.

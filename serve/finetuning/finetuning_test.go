@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"mime/multipart"
 	"net/http"
 	"net/http/httptest"
@@ -293,6 +294,7 @@ func TestBadUploadsAndRequestsAreRefusedAndLeaveNothing(t *testing.T) {
 		{chat, "batch", "takes only files for fine-tune"},
 		{"", "fine-tune", "missing or empty"},
 		{`{"custom_id":"1","method":"POST","url":"/v1/chat/completions","body":{}}`, "fine-tune", "Batch API"},
+		{`{"input":{"messages":[]},"preferred_output":[]}`, "fine-tune", "each line is a pair"},
 		{`{"item":{"a":1}}`, "fine-tune", "rows.jsonl is no training data"},
 		{"%PDF-1.7\n\x00\x01", "fine-tune", "is no training data"},
 	} {
@@ -308,11 +310,14 @@ func TestBadUploadsAndRequestsAreRefusedAndLeaveNothing(t *testing.T) {
 	}
 	file := r.upload("\uFEFF" + strings.ReplaceAll(chat, "\n", "\r\n"))
 	for more, says := range map[string]string{
-		`,"validation_file":"file-abc"`:                       `validation_file: there is no file "file-abc"`,
-		`,"hyperparameters":{"n_epochs":0}`:                   "n_epochs is",
-		`,"hyperparameters":{"batch_size":1.5}`:               "batch_size is",
-		`,"hyperparameters":{"learning_rate_multiplier":"x"}`: "learning_rate_multiplier is",
-		`,"hyperparameters":{"epochs":1}`:                     `unknown field "epochs"`,
+		`,"validation_file":"file-abc"`:                                 `validation_file: there is no file "file-abc"`,
+		`,"hyperparameters":{"n_epochs":0}`:                             "n_epochs is",
+		`,"hyperparameters":{"batch_size":1.5}`:                         "batch_size is",
+		`,"hyperparameters":{"learning_rate_multiplier":"x"}`:           "learning_rate_multiplier is",
+		`,"hyperparameters":{"epochs":1}`:                               `unknown field "epochs"`,
+		`,"hyperparameters":{"beta":0.1}`:                               "beta is for the method dpo",
+		`,"method":{"type":"dpo"}`:                                      "takes rows with input, preferred_output",
+		`,"method":{"type":"dpo","dpo":{"hyperparameters":{"beta":3}}}`: "beta is",
 		`,"seed":"1"`:                                         "seed can not be of the type string",
 		`,"method":{"type":"reinforcement"}`:                  `"reinforcement" is not offered`,
 		`,"suffix":"` + strings.Repeat("x", 65) + `"`:         "suffix has more",
@@ -337,6 +342,31 @@ func TestBadUploadsAndRequestsAreRefusedAndLeaveNothing(t *testing.T) {
 
 func pairRow(word string) string {
 	return fmt.Sprintf(`{"input":{"messages":[{"role":"user","content":%q}]},"preferred_output":[{"role":"assistant","content":"yes"}],"non_preferred_output":[{"role":"assistant","content":"no"}]}`+"\n", word)
+}
+
+func TestDPOContinuesATunedModelOnPairs(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, "adapter.dropout=0.1")
+	r.Start()
+	tuned := *r.await(r.create(r.upload(workertest.Rows(1, 2)), `,"hyperparameters":{"n_epochs":1}`), statusSucceeded).TunedModel
+	pairs := r.upload(pairRow("a") + pairRow("b"))
+	id := must[jobObject](r, "POST", jobsPath, fmt.Sprintf(`{"model":%q,"training_file":%q,"validation_file":%[2]q,
+		"method":{"type":"dpo","dpo":{"hyperparameters":{"beta":0.5,"n_epochs":4,"batch_size":2,"learning_rate_multiplier":10}}}}`, tuned, pairs)).ID
+	o := r.await(id, statusSucceeded)
+	var losses []float64
+	for _, e := range must[page[event]](r, "GET", jobsPath+"/"+id+"/events?order=asc&limit=99", "").Data {
+		if e.Type == typeMetrics {
+			losses = append(losses, *e.Data.TrainLoss)
+		}
+	}
+	job, err := r.jobFile(r.jobs[id].record)
+	if err != nil || *job.Train.Loss.Beta != 0.5 || o.Method["type"] != methodDPO {
+		t.Fatalf("%+v, %v", o, err)
+	}
+	// The reference is the model that the job begins with, so the first loss is ln 2.
+	if len(losses) != 4 || math.Abs(losses[0]-math.Ln2) > 1e-3 || losses[3] > losses[0]-0.02 {
+		t.Errorf("losses %v", losses)
+	}
 }
 
 func TestAFolderOutlastsWhatAServerLeavesInIt(t *testing.T) {
@@ -382,8 +412,8 @@ func TestAutoFollowsFromTheData(t *testing.T) {
 		{10, 100, 120, hyperparameters{}, nil, "10 epochs, 1 of 128 tokens, packing false, 100 steps, saved 10, served 10, rate 3.5e-05"},
 		{4000, 100, 200, hyperparameters{}, nil, "3 epochs, 8 of 208 tokens, packing false, 1500 steps, saved 50, served 500, rate 0.0001"},
 		{1e6, 100, 200, hyperparameters{}, nil, "1 epochs, 64 of 208 tokens, packing false, 15625 steps, saved 50, served 15650, rate 0.0001"},
-		{1000, 100, 800, hyperparameters{2, 16, 2}, nil, "2 epochs, 2 of 800 tokens, packing true, 125 steps, saved 32, served 64, rate 0.0002"},
-		{3, 10, 10, hyperparameters{1, 8, 2}, []string{learningRateKey + "1e-3"}, "1 epochs, 3 of 16 tokens, packing false, 1 steps, saved 1, served 1, rate 0.002"},
+		{1000, 100, 800, hyperparameters{2, 16, 2, 0}, nil, "2 epochs, 2 of 800 tokens, packing true, 125 steps, saved 32, served 64, rate 0.0002"},
+		{3, 10, 10, hyperparameters{1, 8, 2, 0}, []string{learningRateKey + "1e-3"}, "1 epochs, 3 of 16 tokens, packing false, 1 steps, saved 1, served 1, rate 0.002"},
 	} {
 		r.Hyperparameters, r.Settings = c.asked, c.settings
 		p := newRecipe(r, survey{parameters: 8e9, examples: c.examples, tokens: c.examples * c.mean, longest: int(c.longest)})
@@ -406,6 +436,7 @@ func TestAutoFollowsFromTheData(t *testing.T) {
 
 func FuzzRequestsMakeJobFilesOrAreRefused(f *testing.F) {
 	f.Add(jobBody("f", sixteenSteps))
+	f.Add(jobBody("f", `,"method":{"type":"dpo","dpo":{"hyperparameters":{"beta":0.0001}}}`))
 	f.Add(jobBody("f", `,"suffix":"a:\n b","method":{"type":"supervised","supervised":{"hyperparameters":{"n_epochs":"auto","learning_rate_multiplier":100}}}`))
 	f.Fuzz(func(t *testing.T, body string) {
 		q, err := readRequest(httptest.NewRequest("POST", jobsPath, strings.NewReader(body)))

@@ -136,8 +136,10 @@ func (s *Service) checkFiles(r record, c Caller) error {
 			return invalid(param, "%s: %v; upload it to this server's /v1/files", param, err)
 		case f.Purpose != purposeTraining:
 			return invalid(param, "%s: %s has the purpose %s, not %s", param, id, f.Purpose, purposeTraining)
-		case f.Pairs:
-			return invalid(param, "%s: the rows of %s are preference pairs, and the method %s takes chats", param, id, r.Method)
+		case f.Pairs && r.Method != methodDPO:
+			return invalid(param, "%s: the rows of %s are preference pairs, which the method %s takes", param, id, methodDPO)
+		case !f.Pairs && r.Method == methodDPO:
+			return invalid(param, "%s: the method %s takes rows with input, preferred_output and non_preferred_output, and %s has others", param, methodDPO, id)
 		}
 	}
 	return nil

@@ -47,7 +47,8 @@ func CheckSettings(settings []string) error {
 // survey is what a recipe follows from.
 type survey struct {
 	parameters       int64
-	examples, tokens int64 // of the training file, as far as they fit the context
+	room             int   // tokens of a sequence, at most
+	examples, tokens int64 // of the training file, as far as they fit a sequence
 	longest          int   // tokens of an example of either file, likewise
 }
 
@@ -62,13 +63,17 @@ func (s *Service) survey(ctx context.Context, r record) (v survey, err error) {
 	if err != nil {
 		return v, err
 	}
-	v.parameters = base.Config().Params()
+	v.parameters, v.room = base.Config().Params(), r.Base.Context
+	if r.Method == methodDPO { // both answers of a pair share a sequence
+		v.room = min(2*v.room, base.Config().MaxPositions)
+	}
 	for _, p := range [][2]string{{"training_file", r.TrainingFile}, {"validation_file", r.ValidationFile}} {
 		param, id := p[0], p[1]
 		if id == "" {
 			continue
 		}
 		err := s.measureRows(ctx, r, id, language.Encoder, func(tokens int) {
+			tokens = min(tokens, v.room)
 			if v.longest = max(v.longest, tokens); param == "training_file" {
 				v.examples, v.tokens = v.examples+1, v.tokens+int64(tokens)
 			}
@@ -88,7 +93,7 @@ const (
 	rowOverhead   = 64 // bytes that an empty row counts
 )
 
-// measureRows passes on how many tokens of each row of a file fit the context.
+// measureRows passes on how many tokens each row of a file has.
 func (s *Service) measureRows(ctx context.Context, r record, id string, enc data.Encoder, yield func(tokens int)) error {
 	rowMax, total := max(rowBytesLeast, bytesPerToken*r.Base.Context), int64(0)
 	measure := func(e data.Example) (tokens int, err error) {
@@ -102,14 +107,17 @@ func (s *Service) measureRows(ctx context.Context, r record, id string, enc data
 			return 0, fmt.Errorf("the file has more than %d GiB of text: train on a sample of it, or with `skein train`", int64(textBytesMax)>>30)
 		}
 		ids, _, err := admit.Tokens(enc, e)
-		return min(len(ids), r.Base.Context), err
+		return len(ids), err
 	}
 	var refused error
-	err := data.Examples(ctx, vfs.OS, data.Spec{Train: []string{s.contentPath(id)}}, false, func(e data.Example) bool {
-		tokens, err := measure(e)
-		if err != nil {
-			refused = &data.RowError{File: e.File, Line: e.Line, Err: err}
-			return false
+	err := data.Examples(ctx, vfs.OS, s.dataSpec(id, r.Method == methodDPO), false, func(e data.Example) bool {
+		tokens := 0
+		for side := &e; side != nil; side = side.Rejected {
+			n, err := measure(*side)
+			if tokens += n; err != nil {
+				refused = &data.RowError{File: e.File, Line: e.Line, Err: err}
+				return false
+			}
 		}
 		yield(tokens)
 		return ctx.Err() == nil
@@ -133,7 +141,7 @@ type recipe struct {
 // make about 1,500 steps.
 func newRecipe(r record, v survey) recipe {
 	const shownMin, shownMax, stepsUsual, batchUsual, unsavedMax = 100, 25_000, 1500, 8, 50
-	p := recipe{hyperparameters: r.Hyperparameters, sequenceLength: min(r.Base.Context, (v.longest+15)/16*16)}
+	p := recipe{hyperparameters: r.Hyperparameters, sequenceLength: min(cmp.Or(v.room, r.Base.Context), (v.longest+15)/16*16)}
 	examples := max(1, v.examples)
 	p.Epochs = cmp.Or(p.Epochs, auto(min(25, max(ceilDiv(shownMin, examples), min(3, shownMax/examples), 1))))
 	p.BatchSize = cmp.Or(p.BatchSize, auto(min(64, max(1, examples*int64(p.Epochs)/stepsUsual))))
@@ -154,6 +162,9 @@ func newRecipe(r record, v survey) recipe {
 
 	usual := jobspec.Suggest(jobspec.Seen{Name: r.ID, Parameters: v.parameters, Positions: r.Base.Context, Settings: slices.Concat(r.Settings, []string{"method=lora"})})
 	p.learningRate, _ = strconv.ParseFloat(usual.LearningRate, 64) // CheckSettings refuses what is no number
+	if r.Method == methodDPO {                                     // a tenth of the rate for examples, as is usual
+		p.Beta, p.learningRate = cmp.Or(p.Beta, 0.1), p.learningRate/10
+	}
 	if !slices.ContainsFunc(r.Settings, isLearningRate) {
 		p.learningRate *= min(1, math.Sqrt(float64(p.globalBatch)*perSequence/batchUsual))
 	}
@@ -167,7 +178,10 @@ func isLearningRate(setting string) bool { return strings.HasPrefix(setting, lea
 
 // text is the job file, whose paths start from the job's folder.
 func (p recipe) text(r record) string {
-	base, validation, eval := r.Base.Path, "", ""
+	base, validation, loss, eval := r.Base.Path, "", "", ""
+	if r.Method == methodDPO {
+		loss = fmt.Sprintf("\n  loss: {kind: dpo, beta: %.4f}", p.Beta)
+	}
 	if r.From != "" {
 		base = filepath.Join("..", r.From)
 	}
@@ -188,17 +202,20 @@ train:
   globalBatch: %d
   optimizer: {learningRate: %.2e}
   schedule: {kind: cosine, warmupSteps: %d, floor: 0.1}
-  seed: %d
+  seed: %d%s
 %scheckpoint: {every: %d steps, keep: 2, store: ./%s}
 output: {export: ./%s}
 `, r.ID, jobspec.Quoted(base), content(r.TrainingFile), validation, p.sequenceLength, p.packing, int(p.Epochs), p.globalBatch, p.learningRate,
-		p.steps/30, r.Seed, eval, p.saveEvery, storeName, modelName)
+		p.steps/30, r.Seed, loss, eval, p.saveEvery, storeName, modelName)
 }
 
 // jobFile reads a job's file with the settings that it was created with. Resources change no result, and are today's.
 func (s *Service) jobFile(r record) (*jobspec.Job, error) {
 	resource := func(setting string) bool { return strings.HasPrefix(setting, "resources.") }
-	settings := slices.DeleteFunc(slices.Clone(r.Settings), func(x string) bool { return resource(x) || isLearningRate(x) })
+	settings := slices.DeleteFunc(slices.Clone(r.Settings), func(x string) bool {
+		forExamples := strings.HasPrefix(x, "adapter.dropout=") || strings.HasPrefix(x, "data.learn=") || x == "data.tooLong=split"
+		return resource(x) || isLearningRate(x) || forExamples && r.Method == methodDPO
+	})
 	settings = append(settings, slices.DeleteFunc(slices.Clone(s.Settings), func(x string) bool { return !resource(x) })...)
 	return jobspec.ReadFile(s.jobPath(r.ID, jobFileName), settings...)
 }

@@ -20,15 +20,19 @@ const (
 	requestBytesMax  = 64 << 10
 	epochsMax        = 50
 	batchMax         = 256
-	multiplierMin    = 0.0001
+	fractionMin      = 0.0001
 	multiplierMax    = 100
+	betaMax          = 2
 	suffixMax        = 64
 	metadataMax      = 16
 	metadataKeyMax   = 64
 	metadataValueMax = 512
 )
 
-const methodSupervised = "supervised"
+const (
+	methodSupervised = "supervised"
+	methodDPO        = "dpo"
+)
 
 // auto is a positive number, or 0 for "auto".
 type auto float64
@@ -55,6 +59,7 @@ type hyperparameters struct {
 	Epochs     auto `json:"n_epochs"`
 	BatchSize  auto `json:"batch_size"`
 	Multiplier auto `json:"learning_rate_multiplier"`
+	Beta       auto `json:"beta,omitempty"` // of dpo
 }
 
 func (h hyperparameters) check() error {
@@ -63,11 +68,12 @@ func (h hyperparameters) check() error {
 		value auto
 		most  float64
 		whole bool
-	}{{"n_epochs", h.Epochs, epochsMax, true}, {"batch_size", h.BatchSize, batchMax, true}, {"learning_rate_multiplier", h.Multiplier, multiplierMax, false}} {
+	}{{"n_epochs", h.Epochs, epochsMax, true}, {"batch_size", h.BatchSize, batchMax, true}, {"learning_rate_multiplier", h.Multiplier, multiplierMax, false},
+		{"beta", h.Beta, betaMax, false}} {
 		if x := float64(p.value); p.whole && (x < 0 || x > p.most || x != math.Trunc(x)) {
 			return invalid(p.name, `%s is "auto" or a whole number from 1 to %g`, p.name, p.most)
-		} else if x != 0 && x < multiplierMin || x > p.most {
-			return invalid(p.name, `%s is "auto" or a number from %g to %g`, p.name, multiplierMin, p.most)
+		} else if x != 0 && x < fractionMin || x > p.most {
+			return invalid(p.name, `%s is "auto" or a number from %g to %g`, p.name, fractionMin, p.most)
 		}
 	}
 	return nil
@@ -84,13 +90,15 @@ type request struct {
 	Integrations    []json.RawMessage `json:"integrations"`
 	Hyperparameters hyperparameters   `json:"hyperparameters"` // where they stood before there were methods
 	Method          struct {
-		Type       string `json:"type"`
-		Supervised struct {
-			Hyperparameters hyperparameters `json:"hyperparameters"`
-		} `json:"supervised"`
-		DPO           json.RawMessage `json:"dpo"`
-		Reinforcement json.RawMessage `json:"reinforcement"`
+		Type          string           `json:"type"`
+		Supervised    *method          `json:"supervised"`
+		DPO           *method          `json:"dpo"`
+		Reinforcement *json.RawMessage `json:"reinforcement"`
 	} `json:"method"`
+}
+
+type method struct {
+	Hyperparameters hyperparameters `json:"hyperparameters"`
 }
 
 // readRequest returns a request whose Hyperparameters are those of its method.
@@ -119,22 +127,25 @@ func readRequest(r *http.Request) (*request, error) {
 
 func (q *request) readMethod() error {
 	m := &q.Method
-	if m.Type == "" && (given(m.DPO) || given(m.Reinforcement)) {
+	if m.Type == "" && (m.DPO != nil || m.Reinforcement != nil) {
 		return invalid("method", "method has no type")
 	}
-	if m.Type = cmp.Or(m.Type, methodSupervised); m.Type != methodSupervised {
-		return invalid("method", "the method %.40q is not offered; %s is", m.Type, methodSupervised)
+	m.Type = cmp.Or(m.Type, methodSupervised)
+	chosen, offered := map[string]*method{methodSupervised: m.Supervised, methodDPO: m.DPO}[m.Type]
+	if !offered {
+		return invalid("method", "the method %.40q is not offered; %s and %s are", m.Type, methodSupervised, methodDPO)
 	}
-	if own := m.Supervised.Hyperparameters; own != (hyperparameters{}) {
-		if q.Hyperparameters != (hyperparameters{}) && q.Hyperparameters != own {
+	if chosen != nil && chosen.Hyperparameters != (hyperparameters{}) {
+		if q.Hyperparameters != (hyperparameters{}) && q.Hyperparameters != chosen.Hyperparameters {
 			return invalid("hyperparameters", "hyperparameters are given twice, and differ; keep those in method")
 		}
-		q.Hyperparameters = own
+		q.Hyperparameters = chosen.Hyperparameters
+	}
+	if q.Hyperparameters.Beta != 0 && m.Type != methodDPO {
+		return invalid("beta", "beta is for the method %s", methodDPO)
 	}
 	return nil
 }
-
-func given(value json.RawMessage) bool { return value != nil && string(value) != "null" }
 
 func (q *request) check() error {
 	switch {
