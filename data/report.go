@@ -85,6 +85,7 @@ var advice = map[string]string{
 	"beside":     "have a system text or tools beside a prompt that is plain text, which has no place for them; to ask in the words of the chat template choose --set data.columns.question=prompt --set data.columns.answer=completion",
 	"paragraphs": "are lines of a text with paragraphs, each an example by itself; to train on whole paragraphs, --set data.sampleBy=paragraph",
 	modelAnswers: `have a model's answer beside the right one, as skein eval --save writes them: "right answer" is trained on, and "answer" is not`,
+	emptyCells:   "have an empty cell in a column of data.template, which leaves a gap in their text; remove rows that are no examples, such as totals",
 	ownAnswers:   `are trained on a model's own answers, wrong ones too, because data.columns names "answer" of a table of skein eval --save; without that setting "right answer" is trained on`,
 	fromHeldOut:  "were made of held-out rows (column " + OriginColumn + "), on which this model will score too well; skein data add takes those rows out of the validation data",
 	ownColumns:   "are in files that lack the columns of data.columns, and are read by their own column names",

@@ -37,6 +37,9 @@ func (x *reading) example(line []byte) (Example, error) {
 	}
 	x.found.add(maps.Keys(row))
 	system, notices := x.systemOf(row), x.notices(row)
+	if x.templates.findsEmpty(row) {
+		notices = append(notices, emptyCells)
+	}
 	if err := x.fill(row); err != nil {
 		return Example{}, err
 	}

@@ -202,6 +202,17 @@ func (x *reading) fill(row map[string]json.RawMessage) (err error) {
 	return err
 }
 
+// emptyCells is the kind in [Report].Lost of rows in which a template finds an empty cell, as in the total below a table.
+const emptyCells = "cells"
+
+// findsEmpty tells whether a cell that the templates of the parts name is empty.
+func (t templates) findsEmpty(row map[string]json.RawMessage) bool {
+	return slices.ContainsFunc(t.columns(), func(name string) bool {
+		v := cells(row)(name)
+		return isNull(v) || string(v) == `""`
+	})
+}
+
 // systemOf is the system message that the template makes of a row; "" if there is no template, or all its cells are empty.
 func (x *reading) systemOf(row map[string]json.RawMessage) string {
 	if x.templates.system == nil {

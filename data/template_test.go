@@ -52,7 +52,7 @@ func TestTemplatesMakeExamplesOfColumns(t *testing.T) {
 		want  string
 	}{
 		"a table below a title": {Spec{Template: ratings}, []string{"a.csv", "Reviews;;;;x\nProduct Name;Text;Label;input\nmug;fine;1;x\n;\"a \"\"b\"\"\";c\\;\n"},
-			row + "\n" + `s:Rate. u:: a "b" a:{"label": "c\\"}`},
+			row + "\n" + `s:Rate. u:: a "b" a:{"label": "c\\"}||cells`},
 		"numbers of JSON":      {Spec{Template: ratings}, []string{"a.jsonl", `{"product_name":"mug","text":"fine","label":1}`}, row},
 		"beside data.columns":  {Spec{Template: Template{"answer": "{{n}} for {{q}}"}, Columns: Columns{"question": "q"}}, []string{"a.csv", "q,n\nx,2\n"}, "u:x a:2 for x"},
 		"around a known name":  {Spec{Template: Template{"question": "Q: {{question}}"}}, []string{"a.csv", "question,answer\nx,y\n"}, "u:Q: x a:y"},

@@ -111,6 +111,9 @@ func runAdd(ctx context.Context, std streams, cfg dataversion.Config, output str
 	r, err := dataversion.Add(ctx, cfg)
 	if progress.Close(); errors.Is(err, dataversion.ErrNothingNew) {
 		return std.report(output, addedVersion{}, err.Error()+"\n")
+	} else if _, bad := errors.AsType[*data.RowError](err); bad {
+		cause, _, _ := strings.Cut(err.Error(), ", or have such rows skipped") // that is a setting of jobs
+		return fmt.Errorf("%s; no version was made, and skein data fix writes a copy without such rows", cause)
 	} else if err != nil {
 		return err
 	}

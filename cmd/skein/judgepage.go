@@ -219,7 +219,7 @@ func (c *judgePageConfig) serve(ctx context.Context, std streams, l net.Listener
 func judgedText(r panel.Results, preferences string) string {
 	var rows [][]string
 	for _, s := range r.Scores {
-		by := map[string]string{"person": "  ", "model": "model ", "metric": "metric "}[s.Kind] + s.By
+		by := map[string]string{"person": "person ", "model": "model ", "metric": "metric "}[s.Kind] + s.By
 		rows = append(rows, []string{by, fmt.Sprint(s.Questions), fmt.Sprintf("%.1f", s.Of[0]), fmt.Sprintf("%.1f", s.Of[1]), differenceText(s.Scores), verdictText(s.Scores, r.Models)})
 	}
 	var b strings.Builder

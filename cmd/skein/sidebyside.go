@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -289,10 +290,10 @@ func (r *sideBySide) compareAnswers(metrics []metric.Metric, pairs []inference.A
 const mistakesShown = 12
 
 func (r *sideBySide) text() string {
-	var rows [][]string
-	section := func(name string) { rows = append(rows, []string{name, " ", " ", " "}) }
+	rows := [][4]string{{"", r.Names[0], r.Names[1]}}
+	section := func(name string) { rows = append(rows, [4]string{name}) }
 	row := func(name string, a, b any, remark string) {
-		rows = append(rows, []string{"  " + name, console.Clip(fmt.Sprint(a), 48), console.Clip(fmt.Sprint(b), 48), remark + " "})
+		rows = append(rows, [4]string{"  " + name, console.Clip(cmp.Or(fmt.Sprint(a), "-"), 48), console.Clip(cmp.Or(fmt.Sprint(b), "-"), 48), remark})
 	}
 	if r.Train != nil {
 		section("data")
@@ -323,7 +324,7 @@ func (r *sideBySide) text() string {
 	for _, m := range r.Mistakes[:min(len(r.Mistakes), mistakesShown)] {
 		row("wrong: "+m.Kind, m.Answers[0], m.Answers[1], "")
 	}
-	text := console.Table([]string{" ", r.Names[0], r.Names[1], " "}, rows)
+	text := aligned(rows)
 	if len(r.Versions) > 0 {
 		text += "\n" + versionsText(r.Versions)
 	}
@@ -331,6 +332,22 @@ func (r *sideBySide) text() string {
 		text += "\nnote: " + visible(strings.Join(r.Notes, "\nnote: ")) + "\n"
 	}
 	return text
+}
+
+// aligned writes rows in columns. Unlike a console.Table it keeps indentation and empty cells.
+func aligned(rows [][4]string) string {
+	var widths [4]int
+	for i := range rows {
+		for j, cell := range rows[i] {
+			rows[i][j] = strings.NewReplacer("\n", `\n`, "\t", " ").Replace(visible(cell))
+			widths[j] = max(widths[j], utf8.RuneCountInString(rows[i][j]))
+		}
+	}
+	var b strings.Builder
+	for _, row := range rows {
+		b.WriteString(strings.TrimRight(fmt.Sprintf("%-*s   %-*s   %-*s   %s", widths[0], row[0], widths[1], row[1], widths[2], row[2], row[3]), " ") + "\n")
+	}
+	return b.String()
 }
 
 var resultNames = [...]string{"step", "tokens", "time", "held-out loss", "exact match"}
