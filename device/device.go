@@ -45,7 +45,7 @@ var ErrLost = errors.New("the device is out of order")
 const BlockRows = 512
 
 // HeadDimMax is the largest head size that every device has to support.
-const HeadDimMax = 256
+const HeadDimMax = 512
 
 // Kind says what memory is used for, so that an implementation can account for it and place it.
 type Kind uint8
@@ -238,7 +238,10 @@ type Device interface {
 	Norms
 	Attentions
 	Mixers
+	Sinks
+	Activations
 	Experts
+	ExpertBiases
 	Tokens
 	Updates
 }
@@ -353,6 +356,7 @@ type AttnShape struct {
 	Scale                   float32 // on the scores, usually 1/√HeadDim
 	Window                  int     // key j is seen by query i iff i−Window < j ≤ i; 0: no limit
 	Cap                     float32 // scaled scores s become Cap·tanh(s/Cap); 0: they stay
+	Sinks                   bool    // for AttentionGrad: o and lse are those that [Sinks].AddSinks left
 }
 
 // Attentions are causal attention over packed documents, and over a cache when generating.

@@ -82,7 +82,7 @@ func (d *Device) Attention(s device.Stream, o, lse, q, k, v device.Tensor, docs 
 
 func checkAttention(a device.AttnShape) {
 	if a.HeadDim > kernel.HeadDimMax {
-		panic("cpu: attention heads wider than 256 are not supported")
+		panic("cpu: attention heads wider than 512 are not supported")
 	}
 	if !(a.Scale > 0) || !(a.Cap >= 0) {
 		panic("cpu: attention wants a scale above 0, and no cap below")

@@ -32,6 +32,7 @@ type jobs struct {
 	scaled        ranges[kernel.ScaleColumns]
 	scaledGrad    ranges[kernel.ScaleColumnsGrad]
 	dropout       dropout
+	rowwise       ranges[rowwise]
 
 	attention attend
 	grad      attendGrad

@@ -14,14 +14,14 @@ type heads struct {
 	rows                              int64
 	docs, heads, kvHeads, dim, window int32
 	scale, cap                        float32
-	unused                            int32
+	sinks                             int32
 }
 
 func headsOf(a device.AttnShape, rows int) heads {
 	if a.HeadDim > device.HeadDimMax {
 		panic(fmt.Sprintf("cuda: attention: heads of %d elements, at most %d are possible", a.HeadDim, device.HeadDimMax))
 	}
-	return heads{rows: int64(rows), heads: int32(a.Heads), kvHeads: int32(a.KVHeads), dim: int32(a.HeadDim), window: int32(a.Window), scale: a.Scale, cap: a.Cap}
+	return heads{rows: int64(rows), heads: int32(a.Heads), kvHeads: int32(a.KVHeads), dim: int32(a.HeadDim), window: int32(a.Window), scale: a.Scale, cap: a.Cap, sinks: flag(a.Sinks)}
 }
 
 // attend says which kernels compute heads of a size, and with what tiles.
@@ -30,6 +30,9 @@ type attend struct {
 	rows, passing int // of the tiles that a block owns, and of those that pass by
 	width, size   int // elements of a row, and bytes of an element
 }
+
+// spanMax is the most columns of a head that a block computes of o or dq, since they are in registers.
+const spanMax = 256
 
 // attendOf chooses tiles that fit the 99 KB of shared memory of the smallest GPUs.
 func attendOf(dt device.DType, dim int) attend {
@@ -40,10 +43,13 @@ func attendOf(dt device.DType, dim int) attend {
 	if dt == device.F32 {
 		a.rows, a.size = 32, 4
 		if a.width > 64 {
-			a.width = 256
+			a.width = max(a.width, 256)
 		}
 	}
-	if a.passing = a.rows; a.width == 256 {
+	if a.width > spanMax {
+		a.rows /= 2
+	}
+	if a.passing = a.rows; a.width >= 256 {
 		a.passing /= 2
 	}
 	a.name = fmt.Sprintf("%v_%d", dt, a.width)
@@ -53,13 +59,13 @@ func attendOf(dt device.DType, dim int) attend {
 // shared is the shared memory of a block that owns n tiles, while two pass by. Rows are padded by 16 bytes.
 func (a attend) shared(n int) int { return (n*a.rows + 2*a.passing) * (a.width*a.size + 16) }
 
-// grid has a block for each tile of each document and each head.
+// grid has a block for each tile of each document, each head and each span.
 func (a attend) grid(docs device.Docs, heads int) extent {
 	tiles := 0
 	for i := range len(docs.Host) - 1 {
 		tiles += pieces(int(docs.Host[i+1]-docs.Host[i]), a.rows)
 	}
-	return extent{tiles, heads, 1}
+	return extent{tiles, heads, pieces(a.width, spanMax)}
 }
 
 type attention struct {

@@ -62,5 +62,6 @@ func (d *Device) AttentionPaged(s device.Stream, o, lse, q, k, v device.Tensor, 
 	} else {
 		grid.y = a.Heads
 	}
+	grid.z *= pieces(how.width, spanMax)
 	launch(own, "paged_"+how.name, grid, extent{2 * how.rows, 1, 1}, how.shared(1), args)
 }

@@ -23,6 +23,8 @@ var packs = []geometry{
 	{heads: 3, kvHeads: 3, dim: 16, window: 100, docs: []int32{0, 10, 300}},
 	{heads: 4, kvHeads: 2, dim: 32, cap: 2, docs: []int32{0, 5, 140}},
 	{heads: 2, kvHeads: 1, dim: 256, cap: 5, window: 70, docs: []int32{0, 200}},
+	{heads: 2, kvHeads: 1, dim: 300, window: 40, docs: []int32{0, 70}},
+	{heads: 2, kvHeads: 1, dim: 512, docs: []int32{0, 3, 80}},
 }
 
 func (g geometry) shape() device.AttnShape {
@@ -65,8 +67,12 @@ func attentionTrials() []trial {
 // operands returns queries, keys and values. Queries and keys are large, so that the probabilities are far from
 // equal.
 func (g geometry) operands(s source, dt device.DType) (q, k, v mat) {
-	q = roundMat(scaled(s.normal(g.rows(), g.heads*g.dim), 1.5), dt)
-	k = roundMat(scaled(s.normal(g.rows(), g.kvHeads*g.dim), 1.5), dt)
+	size := 1.5
+	if g.dim > 256 { // or the rounding of such long sums would use up the tolerance
+		size = 1.25
+	}
+	q = roundMat(scaled(s.normal(g.rows(), g.heads*g.dim), size), dt)
+	k = roundMat(scaled(s.normal(g.rows(), g.kvHeads*g.dim), size), dt)
 	v = roundMat(s.normal(g.rows(), g.kvHeads*g.dim), dt)
 	return q, k, v
 }

@@ -230,6 +230,7 @@ func trials() []trial {
 	all = append(all, expertTrials()...)
 	all = append(all, tokenTrials()...)
 	all = append(all, updateTrials()...)
+	all = append(all, rowwiseTrials()...)
 	if !raceDetector {
 		return all
 	}

@@ -1,10 +1,11 @@
-"""attention.cu, attention32.cu and decode.cu."""
+"""attention.cu, attention32.cu, attention512.cu and decode.cu."""
 
 import numpy as np
 from rig import BOTH, NULL, check, f32, i32, pieces
 
 # Rows of the tiles that a block owns and of those that pass by, by type and width.
-TILES = {("bf16", 64): (64, 64), ("bf16", 128): (64, 64), ("bf16", 256): (64, 32), ("f32", 64): (32, 32), ("f32", 256): (32, 16)}
+TILES = {("bf16", 64): (64, 64), ("bf16", 128): (64, 64), ("bf16", 256): (64, 32), ("f32", 64): (32, 32), ("f32", 256): (32, 16),
+         ("bf16", 512): (32, 16), ("f32", 512): (16, 8)}  # fmt: skip
 
 
 def geometry(cu, rows, docs, heads, kv_heads, dim, window, cap):
@@ -47,17 +48,18 @@ class Pack:
         self.seen = (doc[:, None] == doc) & (distance >= 0) & (distance < (window or rows))
 
     def forward(self):
-        self.g.launch(f"attention_{self.name}", (self.tiles, self.heads), self.threads, self.o, self.lse, self.q, self.k, self.v, self.shape, shared=self.shared[0])
+        self.g.launch(f"attention_{self.name}", (self.tiles, self.heads, pieces(self.dim, 256)), self.threads, self.o, self.lse, self.q, self.k, self.v, self.shape, shared=self.shared[0])
 
     def backward(self):
         fields = self.dq, self.dk, self.dv, self.dout, self.q, self.k, self.v, self.o, self.lse, self.delta.p, self.shape
         self.g.launch(f"attention_delta_{self.q.kind}", (pieces(self.q.shape[0], 32), self.heads), 256, *fields)
-        self.g.launch(f"attention_dq_{self.name}", (self.tiles, self.heads), self.threads, *fields, shared=self.shared[1])
+        self.g.launch(f"attention_dq_{self.name}", (self.tiles, self.heads, pieces(self.dim, 256)), self.threads, *fields, shared=self.shared[1])
         self.g.launch(f"attention_dkv_{self.name}", (self.tiles, self.kv_heads, pieces(self.dim, 128)), self.threads, *fields, shared=self.shared[1])
 
 
 @check(("bf16", 64, (0, 1, 1, 200), 0, 0), ("bf16", 36, (0, 200), 130, 0), ("bf16", 128, (0, 5, 135), 0, 0), ("bf16", 80, (0, 70), 7, 3),
-       ("bf16", 256, (0, 100), 0, 0), ("bf16", 160, (0, 100), 40, 3), ("f32", 20, (0, 3, 70), 0, 0), ("f32", 64, (0, 40), 9, 3), ("f32", 136, (0, 40), 20, 0))  # fmt: skip
+       ("bf16", 256, (0, 100), 0, 0), ("bf16", 160, (0, 100), 40, 3), ("f32", 20, (0, 3, 70), 0, 0), ("f32", 64, (0, 40), 9, 3), ("f32", 136, (0, 40), 20, 0),
+       ("bf16", 512, (0, 40), 0, 0), ("f32", 264, (0, 20), 9, 0))  # fmt: skip
 def attention(g, kind, dim, docs, window, cap, heads=2, kv_heads=1):
     a, group = Pack(g, kind, dim, docs, window, cap, heads, kv_heads), heads // kv_heads
     q, dout, k, v = by_head(a.q.v, heads), by_head(a.dout.v, heads), by_head(a.k.v, kv_heads, group), by_head(a.v.v, kv_heads, group)
@@ -86,7 +88,7 @@ def later_nan(g, dim, rows=30, bad=20):
     g.expect("o", a.o, want)
 
 
-@check(*[(kind, *rest) for kind in BOTH for rest in ((20, 3, 0, 0), (128, 200, 0, 0), (64, 270, 150, 3), (200, 70, 0, 0))])
+@check(*[(kind, *rest) for kind in BOTH for rest in ((20, 3, 0, 0), (128, 200, 0, 0), (64, 270, 150, 3), (200, 70, 0, 0), (264, 20, 0, 0))])
 def paged(g, kind, dim, n, window, cap, heads=4, kv_heads=2, prefill=True):
     """The rows of a sequence's last page as a prefill, then its last row as decoding does it."""
     width = min(w for k, w in TILES if k == kind and w >= dim)
@@ -105,6 +107,6 @@ def paged(g, kind, dim, n, window, cap, heads=4, kv_heads=2, prefill=True):
         new = [g.put(kind, x.v[before:]) for x in (q, k, v)]
         fields = o, sums, *new, g.put("i32", np.ravel(work), dense=True).p, table.p, decode, geometry(NULL, n, 0, heads, kv_heads, dim, window, cap)
         g.launch(f"paged_store_{kind}", (len(work), kv_heads), 256, *fields)
-        g.launch(f"paged_{kind}_{width}", (len(work), kv_heads if decode else heads), 2 * own, *fields, shared=(own + 2 * passing) * row_bytes)
+        g.launch(f"paged_{kind}_{width}", (len(work), kv_heads if decode else heads, pieces(width, 256)), 2 * own, *fields, shared=(own + 2 * passing) * row_bytes)
         g.expect("o", o, want[before:])
         g.expect("lse", sums, lse[:, before:])

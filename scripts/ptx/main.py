@@ -16,6 +16,7 @@ import check_elements
 import check_mixer  # noqa: F401, it registers its checks
 import check_norms
 import check_products
+import check_rowwise
 import check_tokens
 import syntax
 from machine import Program

@@ -320,6 +320,9 @@ const KeySlotsMax = 8
 // KeySlots is the number of key tiles that a worker may keep for heads of the given width: up to 1,024 columns, which
 // stay in L2.
 func KeySlots(headDim int) int {
+	if headDim > 256 {
+		return KeySlotsMax / 4
+	}
 	if headDim > 128 {
 		return KeySlotsMax / 2
 	}

@@ -1,7 +1,8 @@
 // Causal attention over packed documents and its gradient; T×T is never stored. A block owns a tile of N rows, a warp
 // 16 of them, and the rows that they meet pass by in tiles of M. Tiles begin at each document's first token, so that no
 // document's bits depend on its neighbours. Two tiles pass in each turn, and one is copied while the other is multiplied.
-// Heads have up to D elements. BF16 is multiplied on tensor cores, F32 element by element.
+// Heads have up to D elements; beyond 256, the grid's z counts parts of the result's columns.
+// BF16 is multiplied on tensor cores, F32 element by element.
 #pragma once
 #include "heads.h"
 #include "tiles.h"
@@ -43,21 +44,23 @@ template <class T, int D, int N, int M> struct Attend {
   typedef Tile<T, N, D> Own;
   typedef Tile<T, M, D> Passing;
   typedef float Scores[M / 8][4];
-  enum { Threads = 2 * N, Part = D < 128 ? D : 128 }; // Part: columns of dk and dv that a block has
-  enum { Count = Wide<T>::Count, Across = D / Count, Down = Threads / Across }; // how threads share the copying of a tile
+  enum { Threads = 2 * N, Part = D < 128 ? D : 128, Span = D < 256 ? D : 256 }; // columns that a block has of dk and dv, and of o and dq
+  enum { Count = Wide<T>::Count, Across = D / Count < Threads ? D / Count : Threads, Down = Threads / Across }; // how threads share the copying of a tile
   typedef float Half[Part / 8][4];
-  typedef float Whole[D / 8][4];
+  typedef float Whole[Span / 8][4];
 
   // Begins to copy the rows of a head from first on, with zeros outside of the document and the head. Rows that do not
   // lie on multiples of 16 bytes are copied at once.
   template <int R> static METHOD void fetch(Tile<T, R, D> &to, const Mat<const T> &m, const Heads &a, const Place &p, int head, int first) {
-    int r = threadIdx.x / Across, c = threadIdx.x % Across * Count, rows = c < a.dim ? p.length - first - r : 0;
-    const T *from = m.row(p.begin + first + r) + (head * a.dim + c);
-    if (aligned(m.p) && ((int)m.ld | a.dim) % Count == 0) {
-      UNROLL for (int i = 0; i < R; i += Down, from += Down * m.ld) copy_async(&to.at[r + i][c], from, i < rows);
-    } else {
-      ROLLED for (int i = 0; i < R; i += Down, from += Down * m.ld)
-        ROLLED for (int j = 0; j < Count; j++) to.at[r + i][c + j] = i < rows && c + j < a.dim ? from[j] : 0;
+    ROLLED for (int left = 0; left < D; left += Across * Count) { // once, unless a row has more vectors than a block has threads
+      int r = threadIdx.x / Across, c = left + threadIdx.x % Across * Count, rows = c < a.dim ? p.length - first - r : 0;
+      const T *from = m.row(p.begin + first + r) + (head * a.dim + c);
+      if (aligned(m.p) && ((int)m.ld | a.dim) % Count == 0) {
+        UNROLL for (int i = 0; i < R; i += Down, from += Down * m.ld) copy_async(&to.at[r + i][c], from, i < rows);
+      } else {
+        ROLLED for (int i = 0; i < R; i += Down, from += Down * m.ld)
+          ROLLED for (int j = 0; j < Count; j++) to.at[r + i][c + j] = i < rows && c + j < a.dim ? from[j] : 0;
+      }
     }
     copies_commit();
   }
@@ -199,7 +202,7 @@ template <int D, int N, int M, class T> DEVICE void attention(const Attention<T>
   const Heads &a = all.shape;
   Place p = place(a, blockIdx.x, N);
   if (p.length == 0) return;
-  int head = blockIdx.y, kvHead = head * a.kvHeads / a.heads;
+  int head = blockIdx.y, kvHead = head * a.kvHeads / a.heads, first = D > A::Span ? blockIdx.z * A::Span : 0;
   Keys<N, M> keys(a, p);
   A::fetch(q, all.q, a, p, head, p.first);
   A::fetch(k, all.k, a, p, kvHead, keys.first);
@@ -221,19 +224,19 @@ template <int D, int N, int M, class T> DEVICE void attention(const Attention<T>
       float shrink = weight_of(top[h] - high[h]);
       top[h] = high[h];
       sum[h] *= shrink;
-      UNROLL for (int d = 0; d < D / 8; d++) o[d][2 * h] *= shrink, o[d][2 * h + 1] *= shrink;
+      UNROLL for (int d = 0; d < A::Span / 8; d++) o[d][2 * h] *= shrink, o[d][2 * h + 1] *= shrink;
     }
     EACH_SCORE(M) sum[i / 2] += s[j][i] = weight_of(s[j][i] - top[i / 2]);
-    A::add(o, s, v, 0, a.dim, strange);
+    A::add(o, s, v, first, a.dim, strange);
   }
   float part[2];
   UNROLL for (int h = 0; h < 2; h++) {
     float whole = sum4(sum[h]);
     part[h] = 1 / whole;
     int row = p.first + row_of(2 * h);
-    if (all.lse.p && row < p.length && threadIdx.x % 4 == 0) all.lse.row(head)[p.begin + row] = top[h] + logarithm(whole);
+    if (all.lse.p && first == 0 && row < p.length && threadIdx.x % 4 == 0) all.lse.row(head)[p.begin + row] = top[h] + logarithm(whole);
   }
-  A::write(all.o, o, part, q, a, p, head, 0);
+  A::write(all.o, o, part, q, a, p, head, first);
 }
 
 template <class T> struct AttentionGrad {
@@ -260,7 +263,7 @@ template <class T> DEVICE void attention_delta(const AttentionGrad<T> &all) {
 }
 
 // A tile of queries of one head: dq = scale · dS · K, dS = P ∘ (dO·Vᵀ − delta). A query that sees only one key gives
-// it the weight 1, whatever the score is, so there dS is 0.
+// it the weight 1, whatever the score is, so there dS is 0, unless there are sinks.
 template <int D, int N, int M, class T> DEVICE void attention_dq(const AttentionGrad<T> &all) {
   typedef Attend<T, D, N, M> A;
   DYNAMIC(memory);
@@ -269,7 +272,7 @@ template <int D, int N, int M, class T> DEVICE void attention_dq(const Attention
   const Heads &a = all.shape;
   Place p = place(a, blockIdx.x, N);
   if (p.length == 0) return;
-  int head = blockIdx.y, kvHead = head * a.kvHeads / a.heads;
+  int head = blockIdx.y, kvHead = head * a.kvHeads / a.heads, first = D > A::Span ? blockIdx.z * A::Span : 0;
   Keys<N, M> keys(a, p);
   A::fetch(q, all.q, a, p, head, p.first);
   A::fetch(dout, all.dout, a, p, head, p.first);
@@ -292,12 +295,12 @@ template <int D, int N, int M, class T> DEVICE void attention_dq(const Attention
     EACH_SCORE(M) ds[j][i] = weight_of(s[j][i] - lse[i / 2]) * (ds[j][i] - delta[i / 2]);
     A::uncap(ds, s, a);
     if (keys.edge(key)) {
-      int query = p.first + row_of(0), reach = a.window == 1 ? 0 : keys.reach;
-      A::template mask<-1>(ds, {query - key, query + 8 - key}, {query == 0 ? 0 : reach, reach}, 0);
+      int query = p.first + row_of(0), reach = a.window == 1 && !a.sinks ? 0 : keys.reach;
+      A::template mask<-1>(ds, {query - key, query + 8 - key}, {query == 0 && !a.sinks ? 0 : reach, reach}, 0);
     }
-    A::add(dq, ds, k, 0, a.dim, strange);
+    A::add(dq, ds, k, first, a.dim, strange);
   }
-  A::write(all.dq, dq, {a.scale, a.scale}, dout, a, p, head, 0);
+  A::write(all.dq, dq, {a.scale, a.scale}, dout, a, p, head, first);
 }
 
 // What the gradient needs of a query besides its row of dO, in whose padding it stands.
@@ -335,10 +338,11 @@ template <int D, int N, int M, class T> DEVICE void attention_dkv(const Attentio
     A::uncap(ds, s, a);
     EACH_SCORE(M) ds[j][i] *= s[j][i] = weight_of(s[j][i] - ((const QueryStats *)&dout.at[col_of(j, i)][D])->lse);
     if (diagonal || query + M > p.length || query + M - 1 - p.first >= reach_of(a)) {
-      int key = p.first + row_of(0), lone = key == 0; // query 0 sees only this key, so its dS is 0, as in a window of 1
+      int key = p.first + row_of(0), lone = key == 0 && !a.sinks; // query 0 sees only this key, so its dS is 0, as in a window of 1
       int reach[2] = {max(0, min(reach_of(a), p.length - key)), max(0, min(reach_of(a), p.length - key - 8))};
       A::template mask<1>(s, {query - key, query - key - 8}, reach, 0);
-      A::template mask<1>(ds, {query - key - lone, query - key - 8}, {a.window == 1 ? 0 : reach[0] - lone, a.window == 1 ? 0 : reach[1]}, 0);
+      bool single = a.window == 1 && !a.sinks;
+      A::template mask<1>(ds, {query - key - lone, query - key - 8}, {single ? 0 : reach[0] - lone, single ? 0 : reach[1]}, 0);
     }
     A::add(dk, ds, q, first, a.dim, strangeQ);
     __syncthreads();

@@ -48,8 +48,9 @@ template <int D, int N, int M, class T> DEVICE void paged(const Paged<T> &all) {
   const Piece w = all.pieces[blockIdx.x];
   const bool decode = all.decode;
   const int group = a.heads / a.kvHeads, kvHead = decode ? blockIdx.y : blockIdx.y / group;
-  const int head = decode ? kvHead * group + blockIdx.z * N : blockIdx.y; // of the tile's first row
-  const Place own = {0, decode ? min(N, group - (int)blockIdx.z * N) : w.rows, 0};
+  const int tile = blockIdx.z / (D / A::Span), first = blockIdx.z % (D / A::Span) * A::Span; // of the heads, and the block's first column
+  const int head = decode ? kvHead * group + tile * N : blockIdx.y; // of the tile's first row
+  const Place own = {0, decode ? min(N, group - tile * N) : w.rows, 0};
   const Keys<N, M> keys(a, {0, w.before + w.rows, w.before});
   auto fetch = [&](typename A::Passing &to, int key, int which) {
     A::fetch(to, Mat<const T>{cached(all, w, key, kvHead, which), a.dim}, a, {0, keys.end - key + key % PageRows, 0}, 0, key % PageRows);
@@ -75,19 +76,19 @@ template <int D, int N, int M, class T> DEVICE void paged(const Paged<T> &all) {
       float shrink = weight_of(top[h] - high[h]);
       top[h] = high[h];
       sum[h] *= shrink;
-      UNROLL for (int d = 0; d < D / 8; d++) o[d][2 * h] *= shrink, o[d][2 * h + 1] *= shrink;
+      UNROLL for (int d = 0; d < A::Span / 8; d++) o[d][2 * h] *= shrink, o[d][2 * h + 1] *= shrink;
     }
     EACH_SCORE(M) sum[i / 2] += s[j][i] = weight_of(s[j][i] - top[i / 2]);
-    A::add(o, s, v, 0, a.dim, strange);
+    A::add(o, s, v, first, a.dim, strange);
   }
   float part[2];
   UNROLL for (int h = 0; h < 2; h++) {
     float whole = sum4(sum[h]);
     part[h] = 1 / whole;
     int row = row_of(2 * h);
-    if (row < own.length && threadIdx.x % 4 == 0) all.lse.row(head)[w.row + row * (decode ? all.lse.ld : 1)] = top[h] + logarithm(whole);
+    if (row < own.length && first == 0 && threadIdx.x % 4 == 0) all.lse.row(head)[w.row + row * (decode ? all.lse.ld : 1)] = top[h] + logarithm(whole);
   }
-  A::write(Mat<T>{all.o.row(w.row), decode ? a.dim : all.o.ld}, o, part, q, a, own, head, 0);
+  A::write(Mat<T>{all.o.row(w.row), decode ? a.dim : all.o.ld}, o, part, q, a, own, head, first);
 }
 
 #define PAGED(name, T, D, N, M) \
@@ -96,5 +97,7 @@ template <int D, int N, int M, class T> DEVICE void paged(const Paged<T> &all) {
 PAGED(bf16_64, bf16, 64, 64, 64)
 PAGED(bf16_128, bf16, 128, 64, 64)
 PAGED(bf16_256, bf16, 256, 64, 32)
+PAGED(bf16_512, bf16, 512, 32, 16)
 PAGED(f32_64, float, 64, 32, 32)
 PAGED(f32_256, float, 256, 32, 16)
+PAGED(f32_512, float, 512, 16, 8)

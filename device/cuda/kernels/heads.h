@@ -7,7 +7,7 @@ struct Heads {
   int64_t rows;
   int docs, heads, kvHeads, dim, window;
   float scale, cap; // cap 0: none
-  int unused;
+  int sinks;        // a part of each softmax goes to no key
 };
 
 // e^x for the weight of a key, x ≤ 0. Where the rounding of x·log₂e matters, the weight does not.
