@@ -159,7 +159,7 @@ test: ## the tests of skein in their short form, with invariants checked; `make 
 	@rest=$(NOT_OPERATOR); $(TEST) -short -timeout 60m -debug-actiongraph=.cache/times.json $(FIRST) $$rest | $(RESULTS)
 	@echo "testing the build for GPUs on the emulated driver"
 	@$(TEST_GPU) -short -timeout 60m ./device/cuda/... | $(RESULTS)
-	@$(TEST_GPU) -short -timeout 60m -run GPU ./worker/trainer ./cmd/skein
+	@$(TEST_GPU) -short -timeout 60m -run GPU ./model ./worker/trainer ./cmd/skein
 	@echo "test ok"
 
 .PHONY: operator-test
@@ -191,7 +191,7 @@ long: ## the full form of the tests that make test shortens or leaves out
 	scripts/gpu.sh emulated $(TEST_GPU) -timeout 90m ./device/cuda/...
 	scripts/gpu.sh emulated $(TEST_GPU) -run OnTheGPU ./model
 	$(TEST) -timeout 90m $$(git grep -lE 'testing\.Short\(\)|internal/short"' -- '*_test.go' | xargs -n1 dirname | sort -u | sed 's|^|./|')
-	$(TEST_GPU) -timeout 90m -run GPU ./worker/trainer ./cmd/skein
+	$(TEST_GPU) -timeout 90m -run GPU ./model ./worker/trainer ./cmd/skein
 
 .PHONY: mutants
 mutants: ## each barrier of the GPU kernels taken away in turn; a test has to miss it (some ten minutes)

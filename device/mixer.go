@@ -2,6 +2,9 @@ package device
 
 import "fmt"
 
+// MixerDimMax is the largest size of the keys and values of linear attention.
+const MixerDimMax = 256
+
 // A mixer stands in a layer in the place of attention. It lets a token see the earlier ones of its document through a
 // state of fixed size, so its time grows with the number of tokens and not with their square.
 
@@ -38,7 +41,7 @@ const MixerTapsMax = 16
 type MixerShape struct {
 	Kind             MixerKind
 	Heads, KeyHeads  int // head h reads the queries and keys of key head h·KeyHeads/Heads
-	KeyDim, ValueDim int // of linear attention, at most HeadDimMax
+	KeyDim, ValueDim int // of linear attention, at most MixerDimMax
 	Taps             int
 	Eps              float32 // of the norm
 	StepMin, StepMax float32 // bounds of the step of Mamba2
@@ -148,8 +151,8 @@ func (m MixerShape) Validate() error {
 	case m.Kind == ShortConv:
 	case m.KeyHeads < 1 || m.Heads < 1 || m.Heads%m.KeyHeads != 0:
 		return fmt.Errorf("linear attention with %d heads on %d key heads", m.Heads, m.KeyHeads)
-	case min(m.KeyDim, m.ValueDim) < 1 || max(m.KeyDim, m.ValueDim) > HeadDimMax:
-		return fmt.Errorf("linear attention with keys of %d and values of %d elements; 1 to %d are possible", m.KeyDim, m.ValueDim, HeadDimMax)
+	case min(m.KeyDim, m.ValueDim) < 1 || max(m.KeyDim, m.ValueDim) > MixerDimMax:
+		return fmt.Errorf("linear attention with keys of %d and values of %d elements; 1 to %d are possible", m.KeyDim, m.ValueDim, MixerDimMax)
 	}
 	return nil
 }

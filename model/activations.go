@@ -14,22 +14,27 @@ type activations struct {
 	layers []layerActs   // by layer; layers share the memory of what checkpointing does not keep
 	input  []device.Tensor
 	lora   []device.Tensor // by layer: x·Aᵀ of all its adapters [N, ranks], whatever checkpointing keeps; none without adapters
+
+	perLayer perLayerInputs
 }
 
 // layerActs are one layer's kept activations, besides its input.
 type layerActs struct {
-	qkv            device.Tensor // [N, Q+2K]; q and k are rotated here, unless they are in qk
-	qk             device.Tensor // [N, Q+K] after norm and rotation; none if queries and keys have no norm
-	statsQ, statsK device.Tensor // of the norms on queries and keys, [heads·N, 1] each
-	o              device.Tensor // [N, Q] attention's output
-	raw            device.Tensor // like o: before a gate, and before the norm of linear attention; else none
-	lse            device.Tensor // [H, N]
-	mid            device.Tensor // [N, C] the residual stream after attention; in scratch if the MLP does not read it
-	attn, mlp      branch        // the results of attention and MLP, before the norms that follow them
-	inner          device.Tensor // [N, U] before the activation
-	stats1, stats2 device.Tensor // [N, S]
-	latent         latentActs
-	experts        expertActs // instead of inner in a layer with experts
+	qkv                    device.Tensor // [N, Q+2K]; q and k are rotated here, unless they are in qk
+	qk                     device.Tensor // [N, Q+K] after norm and rotation, and the values if they are normed; none if queries and keys have no norm
+	statsQ, statsK, statsV device.Tensor // of the norms on queries, keys and values, [heads·N, 1] each
+	o                      device.Tensor // [N, Q] attention's output
+	raw                    device.Tensor // like o: before a gate, and before the norm of linear attention; else none
+	lse                    device.Tensor // [H, N]
+	mid                    device.Tensor // [N, C] the residual stream after attention; in scratch if the MLP does not read it
+	attn, mlp              branch        // the results of attention and MLP, before the norms that follow them
+	inner                  device.Tensor // [N, U] before the activation
+	stats1, stats2         device.Tensor // [N, S]
+	experts                expertActs    // of a layer with experts
+	beside                 besideActs
+	perLayer               perLayerActs
+	shared                 sharedKV
+	latent                 latentActs
 }
 
 // scratch is memory that one layer uses while it is computed. Its contents are not needed afterwards.
@@ -43,6 +48,11 @@ type scratch struct {
 	dh     device.Tensor // [N, C] gradient of the residual stream
 	lowX   device.Tensor // [N, widest A] x·Aᵀ of the adapters beside one product, in a model that runs only forward
 	lowDY  device.Tensor // [N, widest A] the gradient of x·Aᵀ, in others
+
+	dkv             device.Tensor // [N, 2K] gradients at keys and values that are another layer's
+	p, dp           device.Tensor // [N, P] a layer's own embedding after its gate, and the gradient there
+	perLayer        device.Tensor // [N, L·P] while per-layer embeddings are made
+	dSinks, dAlphas device.Tensor // [N, H] and [N, 2] F32: each row's part of the gradients of sinks and of xIELU
 
 	dropped device.Tensor // [N, widest input] what is left of an adapter's input; none without dropout there
 
@@ -69,10 +79,19 @@ func (m *Model) keptSpecs(l config.Layer, x *layerActs) []tensorSpec {
 		kept *branch
 	}{{m.weights.layers[0].attnAfter, &x.attn}, {m.weights.layers[0].mlpAfter, &x.mlp}} {
 		if !after.p.none() {
-			list = append(list, tensorSpec{&after.kept.out, dt, n, c.Hidden}, tensorSpec{&after.kept.stats, device.F32, n, m.statsCols()})
+			list = append(list, m.branchSpecs(after.kept)...)
 		}
 	}
+	if c.ExpertsBesideMLP {
+		list = slices.Concat(list, m.branchSpecs(&x.beside.dense), m.branchSpecs(&x.beside.sparse))
+	}
+	list = append(list, m.perLayerSpecs(l, &x.perLayer)...)
 	return append(list, m.mixerSpecs(l, x)...)
+}
+
+// branchSpecs lists what the norm after a branch keeps.
+func (m *Model) branchSpecs(x *branch) []tensorSpec {
+	return []tensorSpec{{&x.out, m.opt.DType, m.rows(), m.cfg.Hidden}, {&x.stats, device.F32, m.rows(), m.statsCols()}}
 }
 
 // innerSpecs lists the activations of a layer that selective checkpointing computes again too.
@@ -98,6 +117,12 @@ func (m *Model) scratchSpecs(l config.Layer, x *scratch) (list []tensorSpec) {
 	if !m.opt.ForwardOnly && l.Mixer != config.NoMixer {
 		list = append(list, tensorSpec{&x.q, dt, n, l.MixerOutCols()}, tensorSpec{&x.dqkv, dt, n, l.MixerInCols()})
 	}
+	if l.PerLayer > 0 {
+		list = append(list, tensorSpec{&x.p, dt, n, l.PerLayer}, tensorSpec{&x.dp, dt, n, l.PerLayer})
+	}
+	if m.cfg.Act == config.XIELU && !m.opt.ForwardOnly {
+		list = append(list, tensorSpec{&x.dAlphas, device.F32, n, 2})
+	}
 	return append(list, m.attentionScratchSpecs(l, x)...)
 }
 
@@ -107,6 +132,9 @@ func (m *Model) newScratch() error {
 	list := []tensorSpec{{&x.c1, dt, n, c.Hidden}, {&x.c2, dt, n, c.Hidden}}
 	if c.Parallel {
 		list = append(list, tensorSpec{&x.side, dt, n, c.Hidden})
+	}
+	if c.PerLayerWidth > 0 {
+		list = append(list, tensorSpec{&x.perLayer, dt, n, m.perLayerCols()})
 	}
 	if err := m.mem.tensors(device.KindActivations, list); err != nil {
 		return err
@@ -193,6 +221,13 @@ func (m *Model) workspaceNeed() int64 {
 		}
 	}
 	products(m.allProducts()...)
+	if cols := m.perLayerCols(); cols > 0 {
+		products(product{config.PerLayerProjection, cols, c.Hidden})
+		if !m.opt.ForwardOnly {
+			ask(device.OpNormGrad, cols, cols)
+			ask(device.OpEmbedGrad, cols, c.Vocab)
+		}
+	}
 	base.Forms = 0 // the head is too large to be packed for one product
 	products(append(m.lora.products(), product{config.Head, c.Vocab, c.Hidden})...)
 	ask(device.OpHeadLoss, c.Hidden, c.Vocab)

@@ -91,6 +91,10 @@ func (m *Model) productOf(layer int, r config.Role) (product, column int) {
 		return productInner, l.MLP
 	case config.Inner:
 		return productInner, 0
+	case config.PerLayerGate:
+		return productPerLayerGate, 0
+	case config.PerLayerOutput:
+		return productPerLayerOut, 0
 	default:
 		return productDown, 0
 	}

@@ -247,7 +247,7 @@ func TestCodesOfFilesAreNotRoundedAgain(t *testing.T) {
 
 func TestABaseInFourBitsIsThatOfItsValues(t *testing.T) {
 	dev := genericDevice(t)
-	for _, name := range []string{"llama-tied-gqa", "gpt2-tanh", "gemma2", "qwen3-moe", "qwen2-moe", "deepseek-v3"} {
+	for _, name := range []string{"llama-tied-gqa", "gpt2-tanh", "gemma2", "gemma4-e2b", "gemma4-moe", "gpt-oss", "apertus", "qwen3-moe", "qwen2-moe", "deepseek-v3"} {
 		g, a := modeltest.Load(t, name), adapter.Config{Rank: 4, Alpha: 8, Also: adapter.Selection{"embedding", "norms"}}
 		for _, dt := range []device.DType{device.F32, device.BF16} {
 			values := inFourBits{modeltest.Weights{Model: g.Config}}

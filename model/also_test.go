@@ -23,7 +23,8 @@ func beside(t *testing.T, c config.Config, a adapter.Config, r *rand.Rand) (s ad
 	for _, g := range c.Groups() {
 		for _, name := range adapter.ModulesOf([]config.Group{g}) {
 			adapted := slices.ContainsFunc(modules, func(m adapter.Module) bool { return m.Name == name })
-			if !adapted && !strings.Contains(name, ".experts.") && r.IntN(2) == 0 {
+			bare := slices.ContainsFunc(g.Tensors, func(x config.Tensor) bool { return x.Name == name }) // a tensor that is no module's
+			if !adapted && !bare && !strings.Contains(name, ".experts.") && r.IntN(2) == 0 {
 				s = append(s, name)
 			}
 		}

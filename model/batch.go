@@ -136,23 +136,28 @@ func (m *Model) check(b Batch) error {
 // byPosition uploads the order in which the tokens of a batch of n rows are sorted by their positions.
 func (m *Model) byPosition(s device.Stream, n int) (order, starts device.Tensor) {
 	in := &m.now.inputs
-	clear(in.hostPosStarts)
-	for _, p := range in.hostPos[:n] {
-		in.hostPosStarts[p+1]++
-	}
-	for p := range m.opt.SeqLen {
-		in.hostPosStarts[p+1] += in.hostPosStarts[p]
-	}
-	for i, p := range in.hostPos[:n] { // starts[p] moves to the end of p's tokens, which is where those of p+1 start
-		in.hostPosOrder[in.hostPosStarts[p]] = int32(i)
-		in.hostPosStarts[p]++
-	}
-	copy(in.hostPosStarts[1:], in.hostPosStarts)
-	in.hostPosStarts[0] = 0
+	sortRows(in.hostPosOrder, in.hostPosStarts, in.hostPos[:n])
 	order = in.posOrder.ColRange(0, n)
 	m.dev.Upload(s, in.posOrder.Buf.Slice(0, int64(n)*4), device.HostBytes(in.hostPosOrder[:n]))
 	m.dev.Upload(s, in.posStarts.Buf, device.HostBytes(in.hostPosStarts))
 	return order, in.posStarts
+}
+
+// sortRows lists the rows by their keys, which are below len(starts)−1: those with key k are order[starts[k]:starts[k+1]], ascending.
+func sortRows(order, starts, keys []int32) {
+	clear(starts)
+	for _, k := range keys {
+		starts[k+1]++
+	}
+	for k := range len(starts) - 1 {
+		starts[k+1] += starts[k]
+	}
+	for i, k := range keys { // starts[k] moves to the end of k's rows, which is where those of k+1 start
+		order[starts[k]] = int32(i)
+		starts[k]++
+	}
+	copy(starts[1:], starts)
+	starts[0] = 0
 }
 
 // Slots gives each distinct id of a rank's step a row of the sparse gradient, ids

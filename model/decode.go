@@ -188,6 +188,9 @@ func (d *Decoder) through(s device.Stream, list []*KVCache, decode bool, hooks H
 		paged.Offset = list[0].pool.offsets[i]
 		m.layerForwardWith(s, b, i, a, residual{in: m.input(i, b.n), out: m.input(i+1, b.n)},
 			func(o, q, k, v device.Tensor) {
+				if m.cfg.KeysFrom(i) != i { // the pages have them
+					k, v = device.Tensor{}, device.Tensor{}
+				}
 				m.dev.AttentionPaged(s, o, a.lse, q, k, v, m.pagedOf(paged, i), m.attnShape(i), d.ws)
 			})
 	}

@@ -7,23 +7,24 @@ import (
 )
 
 // embed fills the first layer's input with the rows of the tokens. With a learned table of positions, it adds the
-// rows of the positions and rounds the sum once.
+// rows of the positions and rounds the sum once. Per-layer embeddings are made here too.
 func (m *Model) embed(s device.Stream, v batchView, hooks Hooks) error {
-	first := 1
-	if !m.cfg.Rotary() {
-		first = m.layout.positions
-	}
+	first := max(1, m.layout.positions, m.layout.perLayer)
 	if err := hooks.NeedWeights(0, first); err != nil {
 		return err
 	}
 	x := m.input(0, v.n)
 	m.dev.Embed(s, x, m.weights.embed, v.ids)
 	m.scale(s, x, m.embeddingScale())
-	if m.cfg.Rotary() {
+	if first == 1 {
 		return nil
 	}
-	if err := hooks.NeedWeights(m.layout.positions, 1); err != nil {
+	if err := hooks.NeedWeights(first, 1); err != nil {
 		return err
+	}
+	if first == m.layout.perLayer {
+		m.embedPerLayer(s, v, x)
+		return nil
 	}
 	at := m.scratch.c1.RowRange(0, v.n)
 	m.dev.Embed(s, at, m.weights.positions, v.pos)

@@ -15,12 +15,23 @@ type expertWeights struct {
 	// terms are those of the correction bias in the flat weights, [terms, E]; none without one. The first row of correction,
 	// which is F32, is their sum.
 	terms, correction device.Tensor
+
+	expertVectors
+	routerBias, wideRouterBias device.Tensor // [1, E] in the flat weights and in F32, or none
+}
+
+// expertVectors have a row for each expert. Most families have none of them.
+type expertVectors struct {
+	innerBias, downBias device.Tensor // [E, 2F], [E, C]
+	scale               device.Tensor // [E, 1] factors on the shares
 }
 
 // expertGrads are the views of the gradients of expertWeights.
 type expertGrads struct {
 	router, inner, down device.Tensor // [E, C], [E·2F, C], [E·C, F]
 	gate                device.Tensor // [1, C] or none
+	expertVectors
+	routing []gradPart // of the router and its bias
 }
 
 // expertActs are the activations that a layer with experts keeps for its backward.
@@ -28,6 +39,8 @@ type expertActs struct {
 	choice
 	inner device.Tensor // [S, 2F] before the activation
 	gate  choice        // of the shared expert's gate, if it has one
+
+	scaledShares device.Tensor // [1, S] F32 if experts have scales
 }
 
 // choice is what a router has made of its logits.
@@ -50,8 +63,11 @@ type expertScratch struct {
 func (m *Model) expertMatrices(l layout, flat []device.Tensor, bucket int) expertGrads {
 	c := m.cfg
 	view := func(r config.Role, rows int) device.Tensor { return l.view(flat, part{bucket, r, false}, rows) }
+	each := func(r config.Role, bias bool) device.Tensor {
+		return asRows(l.vector(flat, part{bucket, r, bias}, 0), c.Experts)
+	}
 	return expertGrads{view(config.Router, c.Experts), view(config.ExpertInner, c.Experts*c.ExpertCols()), view(config.ExpertDown, c.Experts*c.Hidden),
-		view(config.SharedGate, 1)}
+		view(config.SharedGate, 1), expertVectors{each(config.ExpertInnerBias, true), each(config.ExpertDownBias, true), each(config.ExpertScale, false)}, nil}
 }
 
 // newExperts makes the weights of a layer with experts; nil for a layer without.
@@ -60,8 +76,13 @@ func (m *Model) newExperts(bucket int) (*expertWeights, error) {
 	if all.router.IsZero() {
 		return nil, nil
 	}
-	w := &expertWeights{}
+	w := &expertWeights{expertVectors: all.expertVectors, routerBias: m.layout.vector(m.weights.flat, part{bucket, config.Router, true}, 0)}
 	var err error
+	if !w.routerBias.IsZero() {
+		if w.wideRouterBias, err = m.mem.tensor(device.KindWeights, device.F32, 1, m.cfg.Experts); err != nil {
+			return nil, err
+		}
+	}
 	if w.router, err = m.newLayerWeight(bucket, all.router, 0); err != nil {
 		return nil, err
 	}
@@ -107,6 +128,9 @@ func (m *Model) repackExperts(s device.Stream, w *expertWeights) {
 	m.packAll(s, w.router, w.gate)
 	m.packAll(s, w.inner...)
 	m.packAll(s, w.down...)
+	if !w.routerBias.IsZero() {
+		m.dev.Cast(s, w.wideRouterBias, w.routerBias)
+	}
 	if w.terms.IsZero() {
 		return
 	}
@@ -122,6 +146,9 @@ func (m *Model) expertSpecs(x *expertActs) []tensorSpec {
 	list := append(x.specs(n, c.Experts, c.TokenExperts), tensorSpec{&x.inner, m.opt.DType, n * c.TokenExperts, c.ExpertCols()})
 	if c.HasSharedGate() {
 		list = append(list, x.gate.specs(n, 1, 1)...)
+	}
+	if c.ExpertsBesideMLP {
+		list = append(list, tensorSpec{&x.scaledShares, device.F32, 1, n * c.TokenExperts})
 	}
 	return list
 }
@@ -181,6 +208,9 @@ func (a expertActs) rows(n int) expertActs {
 		a.choice, a.gate = a.choice.rows(n), a.gate.rows(n)
 		a.inner = a.inner.RowRange(0, a.routing.Slots.Cols)
 	}
+	if !a.scaledShares.IsZero() {
+		a.scaledShares = a.scaledShares.ColRange(0, a.inner.Rows)
+	}
 	return a
 }
 
@@ -219,10 +249,13 @@ func firstRows(n int, list ...*device.Tensor) {
 func (m *Model) expertsInner(s device.Stream, x scratch, layer *layerWeights, kept layerActs, in device.Tensor) {
 	w, a := layer.experts, kept.experts
 	e := x.experts.of(a)
-	m.dev.Linear(s, a.p, in, w.router, device.Epilogue{}, m.ws)
+	m.dev.Linear(s, a.p, in, w.router, device.Epilogue{Bias: w.wideRouterBias}, m.ws)
 	m.dev.Route(s, a.routing, a.p, m.router(w))
 	m.expertsInput(s, e.c, in, a.routing)
 	m.dev.LinearEach(s, a.inner, e.c, w.inner, a.routing.Starts, m.ws)
+	if !w.innerBias.IsZero() {
+		m.dev.BiasEach(s, a.inner, w.innerBias, a.routing, false)
+	}
 	if layer.inner != nil {
 		m.sharedInner(s, layer, kept, in)
 	}
@@ -244,6 +277,9 @@ func (m *Model) expertsOut(s device.Stream, x scratch, w *expertWeights, a exper
 		m.dev.ScaleRows(s, e.f, e.f, a.routing.Shares)
 	}
 	m.dev.LinearEach(s, e.c, e.f, w.down, a.routing.Starts, m.ws)
+	if !w.downBias.IsZero() {
+		m.dev.BiasEach(s, e.c, w.downBias, a.routing, true)
+	}
 	m.dev.SumSlots(s, out, e.c, a.routing.Slots, add)
 }
 
@@ -285,12 +321,15 @@ func (m *Model) expertsBackward(s device.Stream, x scratch, w *layerWeights, kep
 	}
 	dSlots := m.expertsInnerBackward(s, e, w.experts, a, g.experts, in)
 	d.RouteGrad(s, e.dLogits, e.dShares, a.p, a.routing, m.router(w.experts))
-	if !g.experts.router.IsZero() {
-		d.LinearDW(s, g.experts.router, device.Tensor{}, e.dLogits, in, m.opt.SeqLen, m.ws)
-	}
+	m.routerGrad(s, g.experts, e.dLogits, in)
 	d.SumSlots(s, x.c1, dSlots, a.routing.Slots, shared)
 	d.LinearDX(s, x.c1, e.dLogits, w.experts.router, device.Epilogue{Add: x.c1}, m.ws)
 	m.normGrad(s, x.dh, g.mlp, x.c1, kept.mid, kept.stats2, w.mlp, x.dh)
+}
+
+// routerGrad adds the gradients of the router and of its bias, as far as they are trained.
+func (m *Model) routerGrad(s device.Stream, g expertGrads, dLogits, in device.Tensor) {
+	m.weightGradOver(s, g.routing, dLogits, in, m.opt.SeqLen)
 }
 
 // expertsDownBackward turns a.inner into the gradient at the experts' first products, given that at the sum of their results.
@@ -302,6 +341,9 @@ func (m *Model) expertsDownBackward(s device.Stream, e expertScratch, w *expertW
 	if !m.cfg.SharesOnInput {
 		d.ScaleRowsGrad(s, e.df, e.dShares, e.df, e.f, r.Shares)
 		d.ScaleRows(s, e.f, e.f, r.Shares)
+	}
+	if !w.downBias.IsZero() {
+		d.BiasEachGrad(s, g.downBias, e.dShares, e.c, w.downBias, r, m.opt.SeqLen)
 	}
 	if !g.down.IsZero() { // without gradients, the experts are not trained
 		d.LinearDWEach(s, g.down, e.c, e.f, r, m.opt.SeqLen, m.ws)
@@ -315,6 +357,9 @@ func (m *Model) expertsInnerBackward(s device.Stream, e expertScratch, w *expert
 	if !g.inner.IsZero() {
 		m.expertsInput(s, e.c, in, r)
 		d.LinearDWEach(s, g.inner, a.inner, e.c, r, m.opt.SeqLen, m.ws)
+	}
+	if !g.innerBias.IsZero() {
+		d.BiasEachGrad(s, g.innerBias, device.Tensor{}, a.inner, w.innerBias, r, m.opt.SeqLen)
 	}
 	d.LinearDXEach(s, e.c, a.inner, w.inner, r.Starts, m.ws)
 	if m.cfg.SharesOnInput {

@@ -23,6 +23,7 @@ type gradViews struct {
 	norm      normParts
 	head      device.Tensor // [V, C]
 	positions device.Tensor // [positions, C] or none
+	perLayer  perLayerGrads
 	prompt    device.Tensor // [virtual tokens, C] or none
 }
 
@@ -32,7 +33,9 @@ type layerGrads struct {
 	products [productCount][]gradPart // empty for those that are not trained
 	experts  expertGrads
 	mixer    device.MixerWeights
-	prefix   device.Tensor // [virtual tokens, 2K] or none
+	prefix   device.Tensor    // [virtual tokens, 2K] or none
+	sinks    device.Tensor    // [1, H] or none
+	alphas   [2]device.Tensor // [1, 1] each, of xIELU, or none
 
 	lora [productCount]lowRankGrads
 }
@@ -58,6 +61,9 @@ func (m *Model) ownGrads(g *Grads) *gradViews {
 	v := &gradViews{norm: m.normGrads(g.Flat, m.layout.norm, config.FinalNorm), head: l.view(g.Flat, m.headPart(), m.headRows()),
 		positions: l.view(g.Flat, part{m.layout.positions, config.Positions, false}, m.cfg.MaxPositions)}
 	v.prompt = l.view(g.Flat, part{0, config.Prompt, false}, m.cfg.VirtualTokens)
+	if m.layout.perLayer > 0 {
+		v.perLayer = m.perLayerGradViews(g)
+	}
 	for i := range m.cfg.Layers {
 		v.layers = append(v.layers, m.layerGrads(g, i+1))
 	}
@@ -74,6 +80,11 @@ func (m *Model) layerGrads(g *Grads, bucket int) (v layerGrads) {
 	}
 	v.experts = m.expertMatrices(m.gradLayout(), g.Flat, bucket)
 	v.mixer = m.gradLayout().mixerVectors(g.Flat, bucket)
+	v.experts.routing = m.gradParts(g.Flat, bucket, product{role: config.Router})
+	v.sinks = m.gradLayout().vector(g.Flat, part{bucket, config.Sinks, false}, 0)
+	for j := range v.alphas {
+		v.alphas[j] = m.gradLayout().vector(g.Flat, part{bucket, config.ActAbove + config.Role(j), false}, 0)
+	}
 	v.prefix = m.gradLayout().view(g.Flat, part{bucket, config.Prefix, false}, m.cfg.VirtualTokens)
 	return v
 }

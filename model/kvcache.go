@@ -21,6 +21,10 @@ type KVPool struct {
 func (m *Model) NewKVPool() *KVPool {
 	p := &KVPool{dev: m.dev, offsets: make([]int64, m.cfg.Layers), seqLen: m.opt.SeqLen, stateBytes: m.stateOffset(m.cfg.Layers)}
 	for i := range p.offsets {
+		if from := m.cfg.KeysFrom(i); from != i {
+			p.offsets[i] = p.offsets[from]
+			continue
+		}
 		p.offsets[i] = p.pageBytes
 		p.pageBytes += m.attnShape(i).PageBytes(m.opt.DType)
 	}

@@ -81,7 +81,11 @@ func (m *Model) newActivations(l *lane) error {
 	if err := m.newLayerActs(l, m.innerSpecs, m.opt.Checkpointing != CheckpointNone); err != nil {
 		return err
 	}
+	if err := m.newSharedKV(l); err != nil {
+		return err
+	}
 	list := []tensorSpec{{&a.stats, device.F32, n, m.statsCols()}, {&l.loss, device.F64, 1, 1}, {&l.dh, dt, n, c.Hidden}}
+	list = append(list, m.perLayerInputSpecs(&a.perLayer)...)
 	if !m.opt.ForwardOnly {
 		list = append(list, tensorSpec{&a.final, dt, n, c.Hidden})
 		for i := range a.input {

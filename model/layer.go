@@ -15,6 +15,7 @@ type residual struct{ in, out device.Tensor }
 //	out = mid + norm(Down·activate(Inner·norm(mid)))
 //
 // Where attention and MLP are parallel, the MLP reads norm(in). A layer may have another mixer than attention, or lack either half.
+// It may end with its own embedding, see perlayer.go, and with a factor.
 func (m *Model) layerForward(s device.Stream, b batchView, i int, a layerActs, r residual) {
 	m.layerForwardWith(s, b, i, a, r, func(o, q, k, v device.Tensor) {
 		m.dev.Attention(s, o, a.lse, q, k, v, m.docsOf(b, i), m.attnShape(i), m.ws)
@@ -35,18 +36,33 @@ func (m *Model) layerForwardWith(s device.Stream, b batchView, i int, a layerAct
 		return
 	}
 	m.mlpInner(s, b, i, a, r.in)
+	if w.perLayerGate == nil {
+		m.mlpOut(s, x, w, a, r.out)
+	} else {
+		m.mlpOut(s, x, w, a, a.perLayer.in)
+		m.addPerLayer(s, i, x, a.perLayer, r.out)
+	}
+	m.scaleLayer(s, &w.scalars, r.out)
+}
+
+// mlpOut adds the result of the MLP or of the experts to the layer's middle. Without out it computes only what the backward needs.
+func (m *Model) mlpOut(s device.Stream, x scratch, w *layerWeights, a layerActs, out device.Tensor) {
+	if m.cfg.ExpertsBesideMLP {
+		m.joinBeside(s, x, w, a, out)
+		return
+	}
 	if w.experts != nil {
-		if !r.out.IsZero() {
-			m.joinExperts(s, x, w, a, r.out)
+		if !out.IsZero() {
+			m.joinExperts(s, x, w, a, out)
 		}
 		return
 	}
-	if r.out.IsZero() && w.mlpAfter.none() {
+	if out.IsZero() && w.mlpAfter.none() {
 		return
 	}
-	m.activate(s, x.f, a.inner)
+	m.activateMLP(s, w, x.f, a.inner)
 	m.scaleInput(s, x.f, &w.lora[productDown])
-	m.join(s, x, r.out, a.mid, x.f, w.down, w.downBias, &w.lora[productDown], w.mlpAfter, a.mlp)
+	m.join(s, x, out, a.mid, x.f, w.down, w.downBias, &w.lora[productDown], w.mlpAfter, a.mlp)
 }
 
 // mixerForward computes the middle of a layer from its input.
@@ -68,6 +84,9 @@ func (m *Model) mixerForward(s device.Stream, b batchView, i int, a layerActs, x
 	default:
 		q, k, v := m.heads(s, b, i, a)
 		attend(a.o, q, k, v)
+		if !w.sinks.IsZero() {
+			m.dev.AddSinks(s, a.o, a.lse, w.sinks)
+		}
 	}
 	m.join(s, x, a.mid, in, a.o, w.out, w.outBias, &w.lora[productOut], w.attnAfter, a.attn)
 }
@@ -76,6 +95,10 @@ func (m *Model) mixerForward(s device.Stream, b batchView, i int, a layerActs, x
 func (m *Model) mlpInner(s device.Stream, b batchView, i int, a layerActs, in device.Tensor) {
 	w, x := &m.weights.layers[i], m.scratchOf(i, b.n)
 	read := m.mlpInput(s, x, w, a, in)
+	if m.cfg.ExpertsBesideMLP {
+		m.besideInner(s, x, w, a, read)
+		return
+	}
 	if w.experts != nil {
 		m.expertsInner(s, x, w, a, read)
 		return
@@ -102,9 +125,16 @@ func (m *Model) mlpInput(s device.Stream, x scratch, w *layerWeights, a layerAct
 func (m *Model) layerBackward(s device.Stream, b batchView, i int, a layerActs, in device.Tensor, g *layerGrads) {
 	d, w, x := m.dev, &m.weights.layers[i], m.scratchOf(i, b.n)
 
-	if w.experts != nil {
+	m.scaleLayer(s, &w.scalars, x.dh)
+	if w.perLayerGate != nil {
+		m.addPerLayerBackward(s, i, x, a.perLayer, g)
+	}
+	switch {
+	case m.cfg.ExpertsBesideMLP:
+		m.besideBackward(s, x, w, a, g)
+	case w.experts != nil:
 		m.expertsBackward(s, x, w, a, g)
-	} else if m.layers[i].HasMLP() {
+	case m.layers[i].HasMLP():
 		m.mlpBackward(s, x, w, a, in, g)
 	}
 	if m.layers[i].Mixer == config.NoMixer {
@@ -176,7 +206,7 @@ func (m *Model) downBackward(s device.Stream, x scratch, w *layerWeights, a laye
 		m.eachLow(low, own, x.f, func(m *Model, l *lowRank, g *lowRankGrads, x device.Tensor) { m.inputBackwardLow(s, x, l, g) })
 		return
 	}
-	m.activate(s, x.f, a.inner)
+	m.activateMLP(s, w, x.f, a.inner)
 	dy := m.joinBackward(s, x, w.mlpAfter, g.mlpAfter, a.mlp)
 	m.weightGrad(s, g.products[productDown], dy, x.f)
 	dy = m.adaptBackward(s, dy, x.f, w.down, low, own)
@@ -185,7 +215,7 @@ func (m *Model) downBackward(s device.Stream, x scratch, w *layerWeights, a laye
 	} else {
 		m.linearDX(s, x.f, dy, w.down, low)
 	}
-	m.activateGrad(s, a.inner, x.f, a.inner)
+	m.activateMLPGrad(s, x, w, a.inner, g)
 }
 
 // eachLow calls f for the adapters beside a product, if there are any, with the rows of t that are theirs.
@@ -234,11 +264,15 @@ func (m *Model) join(s device.Stream, x scratch, y, h, in device.Tensor, w devic
 		out = x.c1
 	}
 	m.linear(s, out, in, w, bias, low)
-	out = m.norm(s, x.c1, kept.stats, out, after)
-	switch {
+	m.addResult(s, y, m.norm(s, x.c1, kept.stats, out, after), h, kept.place)
+}
+
+// addResult: y = h + scale·drop(out), if there is a y.
+func (m *Model) addResult(s device.Stream, y, out, h device.Tensor, place uint64) {
+	switch scale := float32(m.cfg.ResidualScale()); {
 	case y.IsZero():
 	case m.dropsResults():
-		m.dropResult(s, y, out, h, kept.place, m.cfg.ResidualScale())
+		m.dropResult(s, y, out, h, place, m.cfg.ResidualScale())
 	case scale == 1:
 		m.dev.Add(s, y, out, h)
 	default:
@@ -270,7 +304,9 @@ func (m *Model) joinBackward(s device.Stream, x scratch, after, g normParts, kep
 
 // activate computes y [N, F] from the MLP's first product [N, U].
 func (m *Model) activate(s device.Stream, y, inner device.Tensor) {
-	if m.cfg.Gated {
+	if m.cfg.ClampedGLU {
+		m.dev.ClampedGLU(s, y, inner, m.clamp())
+	} else if m.cfg.Gated {
 		m.dev.GLU(s, y, inner, m.act())
 	} else {
 		m.dev.Activate(s, y, inner, m.act())
@@ -279,11 +315,17 @@ func (m *Model) activate(s device.Stream, y, inner device.Tensor) {
 
 // activateGrad computes dInner, which may be inner, from dy.
 func (m *Model) activateGrad(s device.Stream, dInner, dy, inner device.Tensor) {
-	if m.cfg.Gated {
+	if m.cfg.ClampedGLU {
+		m.dev.ClampedGLUGrad(s, dInner, dy, inner, m.clamp())
+	} else if m.cfg.Gated {
 		m.dev.GLUGrad(s, dInner, dy, inner, m.act())
 	} else {
 		m.dev.ActivateGrad(s, dInner, dy, inner, m.act())
 	}
+}
+
+func (m *Model) clamp() device.Clamp {
+	return device.Clamp{Alpha: float32(m.cfg.GLUAlpha), Limit: float32(m.cfg.GLULimit)}
 }
 
 func (m *Model) act() device.Act {
@@ -296,6 +338,8 @@ func (a layerActs) rows(n int) layerActs {
 		*t = t.RowRange(0, n)
 	}
 	a.experts = a.experts.rows(n)
+	firstRows(n, &a.beside.dense.out, &a.beside.dense.stats, &a.beside.sparse.out, &a.beside.sparse.stats, &a.shared.kv, &a.shared.grad,
+		&a.perLayer.in, &a.perLayer.gated, &a.perLayer.out, &a.perLayer.stats)
 	for _, t := range []*device.Tensor{&a.qkv, &a.o, &a.raw, &a.inner, &a.attn.out, &a.attn.stats, &a.mlp.out, &a.mlp.stats} {
 		if !t.IsZero() {
 			*t = t.RowRange(0, n)
@@ -307,14 +351,15 @@ func (a layerActs) rows(n int) layerActs {
 	if !a.qk.IsZero() {
 		full := a.qk.Rows
 		a.qk = a.qk.RowRange(0, n)
-		a.statsQ, a.statsK = a.statsQ.RowRange(0, a.statsQ.Rows/full*n), a.statsK.RowRange(0, a.statsK.Rows/full*n)
+		firstRows(a.statsQ.Rows/full*n, &a.statsQ)
+		firstRows(a.statsK.Rows/full*n, &a.statsK, &a.statsV)
 	}
 	return a
 }
 
 // rows views the first n rows of the scratch, without that of adapters.
 func (x scratch) rows(n int) scratch {
-	for _, t := range []*device.Tensor{&x.c1, &x.c2, &x.f, &x.q, &x.dqkv, &x.dqk, &x.side, &x.dh} {
+	for _, t := range []*device.Tensor{&x.c1, &x.c2, &x.f, &x.q, &x.dqkv, &x.dqk, &x.side, &x.dh, &x.dkv, &x.p, &x.dp, &x.dSinks, &x.dAlphas} {
 		if !t.IsZero() {
 			*t = t.RowRange(0, n)
 		}

@@ -102,10 +102,11 @@ type Model struct {
 	layerScratch []scratch // by layer: views of scratch in its shape
 	ws           device.Buf
 	ropes        []device.Tensor // [positions, rotated elements] F32, cos then sin; a second table is for layers with a window if they rotate differently
-	ones         device.Tensor   // [1, widest norm] F32, for norms that add 1 to their weight
+	ones         device.Tensor   // [1, widest norm] F32, for norms that add 1 to their weight, or have none
 
 	chunks             chunkConstants
 	latentRows         latentRows
+	zeroIDs            device.Tensor // [1, N] I32 zeros, for layers with a factor on their output
 	noBias, noBiasGrad device.Tensor // [1, C] for LayerNorms without a bias
 	unusedNorms        device.Tensor // [2, widest norm] where frozen norms write their gradients, if there are any
 	one                [1]Work       // memory for the argument of TrainTogether in Train

@@ -13,8 +13,10 @@ func (p normParts) none() bool { return p.w.IsZero() }
 
 // layerNorms are the norms of one layer. Most families have only some of them.
 type layerNorms struct {
-	attn, attnAfter, mlp, mlpAfter normParts
-	query, key                     normParts
+	attn, attnAfter, mlp, mlpAfter          normParts
+	query, key                              normParts
+	perLayerAfter                           normParts
+	denseAfter, sparse, sparseAfter, router normParts // with experts beside the MLP
 }
 
 // each calls f with every norm and its role.
@@ -24,7 +26,8 @@ func (n *layerNorms) each(f func(p *normParts, r config.Role) error) error {
 		r config.Role
 	}{
 		{&n.attn, config.AttentionNorm}, {&n.attnAfter, config.AttentionNormAfter}, {&n.mlp, config.MLPNorm}, {&n.mlpAfter, config.MLPNormAfter},
-		{&n.query, config.QueryNorm}, {&n.key, config.KeyNorm},
+		{&n.query, config.QueryNorm}, {&n.key, config.KeyNorm}, {&n.perLayerAfter, config.PerLayerNormAfter},
+		{&n.denseAfter, config.DenseNormAfter}, {&n.sparse, config.ExpertsNorm}, {&n.sparseAfter, config.ExpertsNormAfter}, {&n.router, config.RouterNorm},
 	} {
 		if err := f(x.p, x.r); err != nil {
 			return err
@@ -106,8 +109,13 @@ func (m *Model) orUnused(g device.Tensor, p part, row int) device.Tensor {
 
 // newUnusedNorms allocates the memory to which frozen norms write their gradients.
 func (m *Model) newUnusedNorms() (err error) {
-	m.unusedNorms, err = m.mem.tensor(device.KindWorkspace, device.F32, 2, max(m.cfg.Hidden, m.widest(config.Layer.QueryCols), m.cfg.Latent.QueryRank, m.cfg.Latent.KVRank))
+	m.unusedNorms, err = m.mem.tensor(device.KindWorkspace, device.F32, 2, m.widestNorm())
 	return err
+}
+
+// widestNorm is at least the width of every norm's weight.
+func (m *Model) widestNorm() int {
+	return max(m.cfg.Hidden, m.cfg.PerLayerWidth, m.cfg.Latent.QueryRank, m.cfg.Latent.KVRank, m.widest(config.Layer.QueryCols))
 }
 
 // unusedNorm is the place for the gradient of a frozen norm's weight (row 0) or bias (row 1).
@@ -153,12 +161,12 @@ func (m *Model) normGradOp() device.Op {
 	return device.OpNormGrad
 }
 
-// newConstants allocates the constants of norms: ones for norms that add 1 to their weight and, for LayerNorms
+// newConstants allocates the constants of norms: ones for norms that add 1 to their weight or have none and, for LayerNorms
 // without a bias, a bias of zeros with memory for its unused gradient.
 func (m *Model) newConstants() error {
 	var list []tensorSpec
-	if m.cfg.NormPlusOne {
-		list = append(list, tensorSpec{&m.ones, device.F32, 1, max(m.cfg.Hidden, m.widest(config.Layer.QueryCols))})
+	if m.cfg.NormPlusOne || m.cfg.ValueNorm {
+		list = append(list, tensorSpec{&m.ones, device.F32, 1, m.widestNorm()})
 	}
 	if m.cfg.LayerNorm && !m.cfg.NormBias {
 		list = append(list, tensorSpec{&m.noBias, m.opt.DType, 1, m.cfg.Hidden}, tensorSpec{&m.noBiasGrad, device.F32, 1, m.cfg.Hidden})
@@ -166,8 +174,11 @@ func (m *Model) newConstants() error {
 	if err := m.mem.tensors(device.KindWeights, list); err != nil { // new memory is zero
 		return err
 	}
-	if m.cfg.NormPlusOne {
+	if !m.ones.IsZero() {
 		m.dev.Fill(m.dev.Stream(device.StreamCompute), m.ones, 1)
+	}
+	if m.cfg.ValueNorm && m.unusedNorms.IsZero() {
+		return m.newUnusedNorms()
 	}
 	return nil
 }

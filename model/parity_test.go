@@ -229,8 +229,8 @@ func TestBF16StaysCloseToPyTorch(t *testing.T) {
 					t.Errorf("loss %.5f, PyTorch in fp32 %.5f", got.loss, g.Losses[0])
 				}
 				for _, x := range g.Config.Tensors() {
-					if c := cosine(got.grads[x.Name], g.Grad(t, x.Name)); c < bf16CosMin(x.Name) {
-						t.Errorf("gradient of %s: cosine %.5f with PyTorch's, want at least %v", x.Name, c, bf16CosMin(x.Name))
+					if c := cosine(got.grads[x.Name], g.Grad(t, x.Name)); c < bf16CosMin(g, x.Name) {
+						t.Errorf("gradient of %s: cosine %.5f with PyTorch's, want at least %v", x.Name, c, bf16CosMin(g, x.Name))
 					}
 				}
 			})
@@ -244,8 +244,11 @@ func TestBF16StaysCloseToPyTorch(t *testing.T) {
 // against its fp32, on these very models, and 0.9995 elsewhere.
 // A norm on keys has as few weights as a head, and where attention multiplies pairs of bf16 their
 // gradients come to 0.9986. The vectors of linear attention have one weight for each head, and come to 0.9990.
-func bf16CosMin(tensor string) float64 {
+// Where a golden has PyTorch's own least cosine, the distance from 1 may be three times that.
+func bf16CosMin(g modeltest.Golden, tensor string) float64 {
 	switch {
+	case g.BF16Cosine > 0:
+		return min(bf16Cos, 1-3*(1-g.BF16Cosine))
 	case strings.HasSuffix(tensor, "k_proj.bias"):
 		return 0.995
 	case strings.HasSuffix(tensor, "k_norm.weight"), strings.HasSuffix(tensor, "dt_bias"), strings.HasSuffix(tensor, "A_log"):
@@ -308,6 +311,12 @@ var mutants = []struct {
 	{"gemma2", "GELU by erf", map[string]any{"hidden_activation": "gelu"}},
 	{"gemma3", "one base for all layers", map[string]any{"rope_local_base_freq": 50000.0}},
 	{"gemma3", "no scaling", map[string]any{"rope_scaling": nil}},
+	{"gemma4-e2b", "whole heads rotated", map[string]any{"rope_parameters": map[string]any{"sliding_attention": map[string]any{"rope_theta": 300.0}, "full_attention": map[string]any{"rope_theta": 50.0}}}},
+	{"gemma4-e2b", "no per-layer embeddings", map[string]any{"hidden_size_per_layer_input": 0}},
+	{"gemma4-moe", "an expert more", map[string]any{"top_k_experts": 3}},
+	{"gpt-oss", "no clamp", map[string]any{"swiglu_limit": 100.0}},
+	{"gpt-oss", "the sigmoid of SiLU", map[string]any{"swiglu_alpha": 1.0}},
+	{"apertus", "GELU for xIELU", map[string]any{"hidden_act": "gelu"}},
 	{"phi3", "window + 1", map[string]any{"sliding_window": 22}},
 	{"phi4-mini", "factors for long sequences", map[string]any{"original_max_position_embeddings": 16}},
 	{"phi3-long", "factors for short sequences", map[string]any{"original_max_position_embeddings": 64}},
@@ -456,7 +465,7 @@ func genericDevice(t testing.TB) device.Device {
 
 func TestCheckpointingModesGiveTheSameBits(t *testing.T) {
 	eachPath(t, func(t *testing.T, dev device.Device) {
-		for _, golden := range []string{"llama-tied-gqa", "gpt2-tanh", "qwen3_5", "nemotron-h-moe", "qwen3-moe", "qwen2-moe", "deepseek-v3"} {
+		for _, golden := range []string{"llama-tied-gqa", "gpt2-tanh", "gemma4-e2b", "gemma4-moe", "gpt-oss", "qwen3_5", "nemotron-h-moe", "qwen3-moe", "qwen2-moe", "deepseek-v3"} {
 			for _, dt := range []device.DType{device.F32, device.BF16} {
 				g := modeltest.Load(t, golden)
 				w := modeltest.Weights{Model: g.Config}

@@ -11,6 +11,7 @@ import (
 	"github.com/skein-ml/skein/model/adapter"
 	"github.com/skein-ml/skein/model/config"
 	"github.com/skein-ml/skein/model/modeltest"
+	"github.com/skein-ml/skein/model/peft"
 )
 
 // prefixed is a model with a prefix.
@@ -48,6 +49,9 @@ func TestAPrefixDoesWhatItsTokensWouldDo(t *testing.T) {
 						t.Errorf("a prefix for layers without attention: %v", err)
 					}
 					return
+				}
+				if err := peft.CheckPrompt(prefixed{base, len(tokens), nil}.Config()); err != nil {
+					return // no job has a prefix with this family
 				}
 				g.IDs, g.Targets = slices.Clone(g.IDs), slices.Clone(g.Targets)
 				virtual := slices.Clone(g.IDs)

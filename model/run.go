@@ -219,6 +219,9 @@ func (m *Model) inputBackward(s device.Stream, work []Work, hooks Hooks) error {
 			}
 		}
 	}
+	if err := m.perLayerInputBackward(s, work, hooks); err != nil {
+		return err
+	}
 	if m.trains(part{0, config.Prompt, false}) {
 		return m.promptBackward(s, work, hooks)
 	}
@@ -293,6 +296,7 @@ func (m *Model) Logits(s device.Stream, b Batch, lo, hi int, out device.Tensor, 
 func (m *Model) layerActs(i int) layerActs {
 	a := m.now.acts.layers[i]
 	a.attn.place, a.mlp.place = placesOfResults(i)
+	a.perLayer.place = a.mlp.place + 1<<32
 	return a
 }
 

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -24,6 +25,9 @@ var published = [][2]string{
 	{"qwen3", "Qwen3 0.6B to 32B"},
 	{"qwen3_5", "Qwen3.5, 3.6 and 3.8, 0.8B to 27B"},
 	{"llama", "Llama 2, 3, 3.1, 3.2 (text), 3.3; SmolLM2; TinyLlama; DeepSeek-R1-Distill-Llama"},
+	{"gemma4", "Gemma 4 E2B, E4B, 26B-A4B, 31B"},
+	{"gemma4_unified", "Gemma 4 12B"},
+	{"gpt_oss", "gpt-oss-20b, gpt-oss-120b"},
 	{"gemma3", "Gemma 3 4B to 27B"},
 	{"gemma3_text", "Gemma 3 270M and 1B"},
 	{"qwen2", "Qwen2, Qwen2.5, QwQ; DeepSeek-R1-Distill-Qwen"},
@@ -53,6 +57,9 @@ var published = [][2]string{
 	{"mixtral", "Mixtral 8x7B and 8x22B"},
 	{"glm4", "GLM-4-0414, GLM-Z1"},
 	{"glm", "GLM-4-9B in its first version"},
+	{"apertus", "Apertus 8B and 70B"},
+	{"gemma4_text", "the text part of Gemma 4, saved by itself"},
+	{"gemma4_unified_text", "that of Gemma 4 12B"},
 	{"ernie4_5", "ERNIE 4.5 0.3B"},
 	{"exaone4", "EXAONE 4"},
 	{"hunyuan_v1_dense", "Hunyuan 0.5B to 7B"},
@@ -75,8 +82,11 @@ const (
 	tableEnd   = "<!-- end of the table -->\n"
 )
 
-// abilities returns the cells of a model's row: whether the model can be built for each way of training, and its GGUF
-// architecture.
+// notOnGPU are the families that a GPU refuses. TestEveryFamilyMatchesPyTorchOnTheGPU holds the list to that.
+var notOnGPU []string
+
+// abilities returns the cells of a model's row: whether the model can be built for each way of training, its GGUF
+// architecture, and whether it runs on a GPU.
 func abilities(t *testing.T, c config.Config) []string {
 	t.Helper()
 	dev, err := cpu.New(cpu.Options{Threads: 1})
@@ -97,7 +107,11 @@ func abilities(t *testing.T, c config.Config) []string {
 	if c.Multimodal.Type != "" {
 		cells[0] += ", the text part"
 	}
-	return append(cells, cmp.Or(gguf.Architecture(c.Family), "no"))
+	file := cmp.Or(gguf.Architecture(c.Family), "no")
+	if gguf.WriteOnly(c.Family) {
+		file += ", export only"
+	}
+	return append(cells, file, map[bool]string{true: "no", false: "yes"}[slices.Contains(notOnGPU, c.Family)])
 }
 
 // A model_type is in the table of models exactly if one of the goldens belongs to it. With the goldens, the tests of
@@ -115,7 +129,7 @@ func TestTheTableOfModelsIsWhatIsTested(t *testing.T) {
 		t.Errorf("%d model types, goldens of %d, published models of %d; each needs both", n, len(goldens), len(published))
 	}
 	var table strings.Builder
-	table.WriteString(tableBegin + "| models | `model_type` | full | adapters | 4 bits | GGUF |\n|---|---|---|---|---|---|\n")
+	table.WriteString(tableBegin + "| models | `model_type` | full | adapters | 4 bits | GGUF | GPU |\n|---|---|---|---|---|---|---|\n")
 	for _, p := range published {
 		c, ok := goldens[p[0]]
 		if !ok {

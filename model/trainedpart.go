@@ -87,13 +87,13 @@ func (m *Model) choose() error {
 		}
 		switch {
 		case c.bucket[b] < 0:
-		case b == 0 || b == m.layout.positions: // the gradient has to reach the input
+		case b == 0 || b == m.layout.positions || b == m.layout.perLayer: // the gradient has to reach the input
 			m.first = 0
 		case b <= m.cfg.Layers:
 			m.first = min(m.first, b-1)
 		}
 	}
-	widest := m.cfg.Hidden
+	widest := max(m.cfg.Hidden, m.cfg.Experts)
 	for _, p := range m.allProducts() {
 		widest = max(widest, p.out)
 	}
@@ -259,11 +259,16 @@ func (m *Model) gradParts(flat []device.Tensor, bucket int, p product) (parts []
 
 // weightGrad adds the gradients of a product's matrix and bias, as far as they are trained.
 func (m *Model) weightGrad(s device.Stream, parts []gradPart, dy, x device.Tensor) {
+	m.weightGradOver(s, parts, dy, x, m.groupRows())
+}
+
+// weightGradOver is weightGrad with sums over so many rows at once.
+func (m *Model) weightGradOver(s device.Stream, parts []gradPart, dy, x device.Tensor, seq int) {
 	for _, p := range parts {
 		w, x := p.w, x
 		if w.IsZero() { // the product with one column of x costs next to nothing
 			w, x = m.trainedPart.column.RowRange(0, p.hi-p.lo), x.ColRange(0, 1)
 		}
-		m.dev.LinearDW(s, w, p.b, dy.ColRange(p.lo, p.hi), x, m.groupRows(), m.ws)
+		m.dev.LinearDW(s, w, p.b, dy.ColRange(p.lo, p.hi), x, seq, m.ws)
 	}
 }

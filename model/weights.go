@@ -33,6 +33,7 @@ type layout struct {
 	head      int              // bucket of the LM head's dense gradient
 	norm      int              // bucket of the final norm
 	positions int              // bucket of a learned table of positions, 0 without one
+	perLayer  int              // bucket of the weights that make per-layer embeddings, 0 without them
 }
 
 func newLayout(cfg config.Config) layout {
@@ -51,6 +52,8 @@ func newLayout(cfg config.Config) layout {
 				l.head = b
 			case config.Positions:
 				l.positions = b
+			case config.PerLayerEmbedding:
+				l.perLayer = b
 			}
 		}
 		l.elems = append(l.elems, off)
@@ -96,19 +99,23 @@ type Weights struct {
 	positions device.Tensor // [positions, C] or none
 	norm      normParts
 	head      device.Weight // [V, C]
+	perLayer  perLayerWeights
 	layers    []layerWeights
 }
 
 // layerWeights are one layer's weights; q|k|v and gate|up are one matrix each.
 type layerWeights struct {
 	layerNorms
+	scalars
 	qkv, out, inner, down                 device.Weight
 	queryUp, keyValueUp                   device.Weight       // of latent attention; nil: none
 	qkvBias, outBias, innerBias, downBias device.Tensor       // [1, out] or none
-	upBias                                device.Tensor       // none, as no latent attention has one
+	noBias                                device.Tensor       // none: that of the other products
 	experts                               *expertWeights      // instead of inner and down; nil: none
 	mixer                                 device.MixerWeights // of a recurrent mixer
 	prefix                                device.Tensor       // [virtual tokens, 2K] trained keys and values, or none
+	sinks                                 device.Tensor       // [1, H] or none
+	perLayerGate, perLayerOut             device.Weight       // [P, C] and [C, P]; nil: none
 
 	lora [productCount]lowRank // adapters beside the matrices
 }
@@ -155,6 +162,9 @@ func (l layout) gradOrder(cfg config.Config) (order []int) {
 	if !cfg.Rotary() {
 		order = append(order, l.positions)
 	}
+	if l.perLayer > 0 {
+		order = append(order, l.perLayer)
+	}
 	if !cfg.Tied {
 		order = append(order, 0)
 	}
@@ -188,6 +198,9 @@ func (m *Model) newWeights() error {
 		return err
 	}
 	if w.head, err = m.newHead(m.layout.view(w.flat, m.headPart(), c.Vocab)); err != nil {
+		return err
+	}
+	if err := m.newPerLayerWeights(); err != nil {
 		return err
 	}
 	w.layers = make([]layerWeights, c.Layers)
@@ -260,6 +273,10 @@ func (m *Model) newLayerWeights(bucket int, w *layerWeights) (err error) {
 	}
 	w.mixer = m.layout.mixerVectors(flat, bucket)
 	w.prefix = m.layout.view(flat, part{bucket, config.Prefix, false}, m.cfg.VirtualTokens)
+	w.sinks = m.layout.vector(flat, part{bucket, config.Sinks, false}, 0)
+	if err := m.newScalars(bucket, &w.scalars); err != nil {
+		return err
+	}
 	w.experts, err = m.newExperts(bucket)
 	return err
 }
@@ -278,6 +295,8 @@ const (
 	productDown
 	productQueryUp
 	productKeyValueUp
+	productPerLayerGate
+	productPerLayerOut
 	productCount
 )
 
@@ -287,7 +306,8 @@ func (m *Model) products(layer int) [productCount]product {
 	l, hidden := m.layers[layer], m.cfg.Hidden
 	return [productCount]product{{config.Query, l.MixerInCols(), hidden}, {config.Output, hidden, l.MixerOutCols()},
 		{config.Inner, l.InnerCols(), hidden}, {config.Down, hidden, l.MLP},
-		{config.QueryUp, l.QueryCols(), l.Latent.QueryRank}, {config.KeyValueUp, l.KeyValueUpCols(), l.Latent.KVRank}}
+		{config.QueryUp, l.QueryCols(), l.Latent.QueryRank}, {config.KeyValueUp, l.KeyValueUpCols(), l.Latent.KVRank},
+		{config.PerLayerGate, l.PerLayer, hidden}, {config.PerLayerOutput, hidden, l.PerLayer}}
 }
 
 // allProducts lists the different products of all layers.
@@ -309,11 +329,15 @@ func (w *layerWeights) of(r config.Role) (bias *device.Tensor, weight *device.We
 	case config.Output:
 		return &w.outBias, &w.out
 	case config.QueryUp:
-		return &w.upBias, &w.queryUp
+		return &w.noBias, &w.queryUp
 	case config.KeyValueUp:
-		return &w.upBias, &w.keyValueUp
+		return &w.noBias, &w.keyValueUp
 	case config.Inner:
 		return &w.innerBias, &w.inner
+	case config.PerLayerGate:
+		return &w.noBias, &w.perLayerGate
+	case config.PerLayerOutput:
+		return &w.noBias, &w.perLayerOut
 	default:
 		return &w.downBias, &w.down
 	}
@@ -419,10 +443,14 @@ func (m *Model) repack(s device.Stream, b int) {
 	if b == m.layout.head {
 		m.packAll(s, w.head)
 	}
+	if b > 0 && b == m.layout.perLayer {
+		m.repackPerLayer(s)
+	}
 	if b >= 1 && b <= m.cfg.Layers {
 		l := &w.layers[b-1]
 		m.repackNorms(s, &l.layerNorms, b)
-		m.packAll(s, l.qkv, l.out, l.inner, l.down, l.queryUp, l.keyValueUp)
+		m.packAll(s, l.qkv, l.out, l.inner, l.down, l.queryUp, l.keyValueUp, l.perLayerGate, l.perLayerOut)
+		m.repackScalars(s, &l.scalars, b)
 		m.repackExperts(s, l.experts)
 	}
 }

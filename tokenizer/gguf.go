@@ -67,7 +67,9 @@ func (t *Tokenizer) preName(file ggufSource) (string, error) {
 		if err := json.Unmarshal(text, &steps); err != nil {
 			return "", err
 		}
-		if pre.nfc == t.nfc && pre.ignoreMerges == file.Model.IgnoreMerges && slices.Equal(rulesOf(steps), rulesOf(file.Pre)) {
+		// llama.cpp has no other name for gpt-oss's tokenizer, which takes a word that is a token as it is.
+		merges := pre.ignoreMerges == file.Model.IgnoreMerges || name == "gpt-4o"
+		if pre.nfc == t.nfc && merges && slices.Equal(rulesOf(steps), rulesOf(file.Pre)) {
 			return name, nil
 		}
 	}

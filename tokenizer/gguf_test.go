@@ -8,7 +8,7 @@ import (
 
 func TestATokenizerIsWrittenToGGUFAsItIsReadFromThere(t *testing.T) {
 	t.Parallel()
-	for name, pre := range map[string]string{"gpt2": "gpt-2", "smollm": "smollm", "llama": "llama-bpe", "qwen": "qwen2", "gemma": "default", "mistral": "default", "o200k": "", "digitruns": ""} {
+	for name, pre := range map[string]string{"gpt2": "gpt-2", "smollm": "smollm", "llama": "llama-bpe", "qwen": "qwen2", "gemma": "default", "mistral": "default", "o200k": "gpt-4o", "digitruns": ""} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			data := small(t, name).Tokenizer

@@ -36,7 +36,9 @@ func (a Config) Own(c config.Config) ([]config.Group, error) {
 	}
 	for _, g := range groups {
 		for _, t := range g.Tensors {
-			trained[t.Name] = true
+			if trained[t.Name] = true; module(t.Name) == t.Name {
+				return nil, fmt.Errorf("%s is no module, and the files of an adapter hold whole modules; leave it out", t.Name)
+			}
 		}
 	}
 	for _, t := range c.Tensors() {

@@ -79,7 +79,7 @@ func (f Freeze) Embedding(c config.Config) bool {
 func wholeExperts(all, trained config.Group) error {
 	count := func(g config.Group, down bool) (n int) {
 		for _, t := range g.Tensors {
-			if t.Role > config.Router && (t.Role == config.ExpertDown) == down {
+			if t.Role > config.Router && !t.Bias && (t.Role == config.ExpertDown) == down {
 				n++
 			}
 		}

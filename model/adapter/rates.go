@@ -35,7 +35,7 @@ func (r Rates) Of(c config.Config, groups []config.Group) (map[string]float32, e
 			switch {
 			case p.layer >= 0:
 				depth = c.Layers - p.layer
-			case p.Role == config.Embedding || p.Role == config.Positions:
+			case p.Role == config.Embedding || p.Role == config.Positions || p.Role >= config.PerLayerEmbedding && p.Role <= config.PerLayerNorm:
 				depth = c.Layers + 1
 			}
 			factor := 1.0

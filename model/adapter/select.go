@@ -114,7 +114,8 @@ var roles = map[string]test{
 // isNorm tells whether a role is that of a norm.
 func isNorm(r config.Role) bool {
 	return slices.Contains([]config.Role{config.FinalNorm, config.AttentionNorm, config.QueryNorm, config.KeyNorm, config.MixerNorm,
-		config.AttentionNormAfter, config.MLPNorm, config.MLPNormAfter}, r)
+		config.AttentionNormAfter, config.MLPNorm, config.MLPNormAfter,
+		config.PerLayerNorm, config.PerLayerNormAfter, config.DenseNormAfter, config.ExpertsNorm, config.ExpertsNormAfter}, r)
 }
 
 // parse makes tests of the words of an entry.

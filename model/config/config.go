@@ -95,8 +95,11 @@ type Config struct {
 // RopeScaling says how rotary frequencies are stretched for sequences that are longer than those on which the model
 // was first trained. Fields that the kind does not use are zero.
 type RopeScaling struct {
-	Kind   string  // "default", "linear", "dynamic", "llama3", "yarn" or "longrope"
+	Kind   string  // "default", "linear", "dynamic", "llama3", "yarn", "longrope" or "proportional"
 	Factor float64 // all kinds but default; at least 1
+
+	// Share, with proportional, is that of a head's pairs that turn, from the fastest on. The others have the frequency 0.
+	Share float64
 
 	LowFreqFactor, HighFreqFactor float64 // llama3
 
@@ -173,7 +176,7 @@ func (c Config) Validate() error {
 	if err := c.validateWindow(); err != nil {
 		return err
 	}
-	if err := c.validateExperts(); err != nil {
+	if err := cmp.Or(c.validateUnlikeLayers(), c.validateClamp(), c.validateExperts()); err != nil {
 		return err
 	}
 	if err := c.validateMixers(); err != nil {
@@ -194,7 +197,7 @@ func (c Config) validateRope() error {
 		return fmt.Errorf("rope_theta is %g; it must be greater than 1", c.RopeTheta)
 	}
 	if local := families[c.Family].ropes; local != (c.LocalTheta != 0) || local && !(c.LocalTheta > 1) || c.LocalTheta > math.MaxFloat32 {
-		return fmt.Errorf("the rotation's base in layers with a window is %g: a gemma3_text or olmo3 model has one of its own, greater than 1, and no other family", c.LocalTheta)
+		return fmt.Errorf("the rotation's base in layers with a window is %g: a Gemma 3, Gemma 4 or OLMo 3 model has one of its own, greater than 1, and no other family", c.LocalTheta)
 	}
 	if c.Rope.Kind == "longrope" && (len(c.Rope.ShortFactors) != c.RotaryDims()/2 || len(c.Rope.LongFactors) != c.RotaryDims()/2) {
 		return fmt.Errorf("rope short_factor has %d numbers and long_factor %d; %d elements of a head are rotated, so each must have %d",

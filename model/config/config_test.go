@@ -167,7 +167,7 @@ func TestAnotherFamilyIsRefusedByTheFeatureThatIsMissing(t *testing.T) {
 		`{"model_type":"mamba2","state_size":128}`:                                                 "state-space or recurrent layers",
 		`{"model_type":"llava","vision_config":{},"text_config":{}}`:                               "images or sound beside text, and its text part is not read",
 		`{"model_type":"lfm2_moe","conv_L_cache":3,"layer_types":["conv"]}`:                        "here: short convolutions of a kind of its own (conv_L_cache);",
-		`{"model_type":"apertus","hidden_act":"xielu"}`:                                            `the activation "xielu"`,
+		`{"model_type":"laplacian","hidden_act":"laplace"}`:                                        `the activation "laplace"`,
 		`{"model_type":"mistral3","text_config":{"model_type":"mistral4","kv_lora_rank":256}}`:     `"mistral4" has what is not computed here: latent attention of a kind of its own`,
 		`{"model_type":"qwen3_next","linear_key_head_dim":128,"layer_types":["linear_attention"]}`: "here: linear attention of a kind of its own (linear_key_head_dim);",
 		`{"model_type":"t5","is_encoder_decoder":true}`:                                            "an encoder",

@@ -61,6 +61,10 @@ func (c Config) experts(ts []Tensor, prefix string) []Tensor {
 	n := families[c.Family].names.modules
 	ts = append(ts, matrix(Router, prefix+n[Router], c.Experts, c.Hidden))
 	for e := range c.Experts {
+		if n[ExpertUp] == "" { // gate and up are one matrix
+			ts = append(ts, matrix(ExpertInner, prefix+fmt.Sprintf(n[ExpertInner], e), c.ExpertCols(), c.Hidden))
+			continue
+		}
 		ts = append(ts, matrix(ExpertInner, prefix+fmt.Sprintf(n[ExpertInner], e), c.ExpertMLP, c.Hidden))
 		if c.Gated {
 			ts = append(ts, matrix(ExpertUp, prefix+fmt.Sprintf(n[ExpertUp], e), c.ExpertMLP, c.Hidden))

@@ -24,6 +24,8 @@ type family struct {
 	// ropes: layers with a window have a base of their own, rope_local_base_freq or else rope_theta; all other settings of the rotation
 	// apply only to the other layers.
 	ropes bool
+	// unlikeLayers: the family has [UnlikeLayers]. Its config.json has the rotations in rope_parameters alone.
+	unlikeLayers bool
 	// manyHeads: there are as many key heads as query heads, and config.json has no key for their number, nor for
 	// the size of heads.
 	manyHeads bool
@@ -189,6 +191,7 @@ var families = map[string]family{
 			"bos_token_id": 2, "eos_token_id": 1, "pad_token_id": 0}`,
 		constant: map[string]string{"attention_dropout": "0.0"},
 	},
+	"gemma4_text": gemma4, "gemma4_unified_text": gemma4Unified, "gpt_oss": gptOSS, "apertus": apertus,
 	"phi3": {
 		architecture: "Phi3ForCausalLM", windows: allWindows, keys: []key{rotaryShare},
 		names:    llamaNames.renamed(modules{Query: "self_attn.qkv_proj", Inner: "mlp.gate_up_proj"}, Key, Value, Up),

@@ -16,6 +16,8 @@ type Features struct {
 	QKNormLast  bool // that norm comes after the rotation; else before it
 
 	OutputGate OutputGate // on the result of attention
+	Sinks      bool       // each head of attention has one more score, a trained number, that brings no value
+	UnlikeLayers
 
 	Gated         bool // MLPs are down(act(gate) ⊙ up), else down(act(up))
 	Act           Activation
@@ -24,6 +26,10 @@ type Features struct {
 	MLPBias       bool // biases on all products of the MLP
 	Parallel      bool // attention and MLP read the same residual stream, and both results are added to it together
 	Tied          bool // the head is the embedding and has no matrix of its own
+
+	// With ClampedGLU, the activation is g·σ(GLUAlpha·g)·(u + 1) of gate and up, which are clamped at GLULimit.
+	ClampedGLU         bool
+	GLUAlpha, GLULimit float64
 
 	// A layer with experts has a router in place of its MLP, and one MLP for each of the router's rows. Each token
 	// goes through the few experts that the router finds most probable.
@@ -67,11 +73,12 @@ const (
 	GELU     Activation = "gelu"
 	GELUTanh Activation = "gelu_pytorch_tanh"
 	ReLU2    Activation = "relu2" // only without a gate
+	XIELU    Activation = "xielu" // with parameters in each layer, see [ActAbove]
 )
 
 // activations maps the names in config.json to activations.
 var activations = map[string]Activation{
-	"silu": SiLU, "swish": SiLU, "gelu": GELU, "gelu_pytorch_tanh": GELUTanh, "gelu_new": GELUTanh, "relu2": ReLU2,
+	"silu": SiLU, "swish": SiLU, "gelu": GELU, "gelu_pytorch_tanh": GELUTanh, "gelu_new": GELUTanh, "relu2": ReLU2, "xielu": XIELU,
 }
 
 // Rotary tells whether queries and keys are rotated by their positions. Models without a rotation add a learned

@@ -116,6 +116,9 @@ func (c Config) validateFeatures() error {
 	if _, known := activations[string(c.Act)]; !known || c.Act == SiLU && !c.Gated || c.Act == ReLU2 && c.Gated {
 		return fmt.Errorf("act is %s in an MLP without a gate; it must be %s or %s", c.Act, GELU, GELUTanh)
 	}
+	if c.Act == XIELU && fam.features.Act != XIELU {
+		return fmt.Errorf("%w: hidden_act is xielu, and a %s model has no tensors for its parameters", ErrUnsupported, c.Family)
+	}
 	if c.QueryScalar < 0 {
 		return fmt.Errorf("query_pre_attn_scalar is %d; it must be positive", c.QueryScalar)
 	}

@@ -10,10 +10,13 @@ type Layer struct {
 	Latent                  Latent
 	Gate                    OutputGate
 	Linear                  Linear // of a recurrent mixer
+	KV                      KV
 
 	MLP     int  // inner width of the MLP; 0: the layer has none
 	Gated   bool // the MLP's first product is gate | up
 	Experts bool // the layer has a router and experts
+
+	PerLayer int // width of the layer's own embedding of a token; 0: it has none
 }
 
 // Mixer is the part of a layer in which tokens see each other.
@@ -28,12 +31,23 @@ const (
 	NoMixer // the layer is an MLP or experts alone
 )
 
+// KV says which matrices a layer has for keys and values.
+type KV uint8
+
+// The ways to keys and values.
+const (
+	OwnKV    KV = iota // a matrix for each
+	KeysOnly           // the product of the keys is that of the values too
+	SharedKV           // none: the layer attends to those of an earlier one, see [Config.KeysFrom]
+)
+
 // Layer returns the shape of layer i.
 func (c Config) Layer(i int) Layer {
 	l := Layer{Heads: c.Heads, KVHeads: c.KVHeads, HeadDim: c.HeadDim, Latent: c.Latent, Gated: c.Gated, Experts: c.ExpertsAt(i)}
 	if l.MLP = c.SharedMLP; !l.Experts {
 		l.MLP = c.MLP
 	}
+	c.shapeUnlike(i, &l)
 	return c.withMixer(i, l)
 }
 
@@ -61,8 +75,11 @@ func (l Layer) MixerInCols() int {
 	if l.Latent.Enabled() {
 		return l.QueryInCols() + l.Latent.KVRank + l.Latent.RopeDim
 	}
-	return l.QueryCols() + 2*l.KeyCols()
+	return l.QueryCols() + l.KVMatrices()*l.KeyCols()
 }
+
+// KVMatrices is the number of matrices that the layer has for keys and values.
+func (l Layer) KVMatrices() int { return [...]int{OwnKV: 2, KeysOnly: 1, SharedKV: 0}[l.KV] }
 
 // MixerOutCols is the width of the mixer's result, which the output product reads.
 func (l Layer) MixerOutCols() int {

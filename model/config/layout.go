@@ -25,6 +25,8 @@ type Tensor struct {
 	Taps int
 	// Mixer is the recurrent mixer to which the tensor belongs, if any.
 	Mixer Mixer
+	// ByExpert is the number of experts if the tensor is a vector that files store as a matrix, with a row for each expert.
+	ByExpert int
 }
 
 // Role is what a tensor does in the model.
@@ -39,6 +41,10 @@ const (
 	Head
 	Prompt // the vectors of a trained prompt, see Config.VirtualTokens
 	Prefix // a layer's keys and values for the virtual tokens, see Config.Prefix
+	// These three make per-layer embeddings, see [UnlikeLayers].PerLayerWidth.
+	PerLayerEmbedding
+	PerLayerProjection
+	PerLayerNorm
 
 	// The roles in a layer follow, in the order of record.
 	AttentionNorm // before attention
@@ -55,13 +61,29 @@ const (
 	Skip
 	QueryUp // of latent attention, where Query and Key are the products that make its two vectors
 	KeyValueUp
+	Sinks // [heads]
 	Output
 	AttentionNormAfter
 	MLPNorm // before the MLP
 	Inner   // gate
 	Up
+	ActAbove // the parameters of xIELU, a number each: α₊ and α₋, which are trained, then β and ε
+	ActBelow
+	ActBeta
+	ActEps
 	Down
 	MLPNormAfter
+	PerLayerGate // these three add the layer's own embedding
+	PerLayerOutput
+	PerLayerNormAfter
+	LayerScalar // a factor on the layer's output, which is not trained
+
+	// A layer with experts beside its MLP has these too, see [UnlikeLayers].ExpertsBesideMLP.
+	DenseNormAfter
+	ExpertsNorm
+	ExpertsNormAfter
+	RouterNorm
+	ExpertScale // [experts] factors on the shares
 
 	// A layer with experts has these. Inner, Up and Down are its shared expert, if it has one.
 	SharedGate     // [1, hidden] the gate of the shared expert
@@ -70,6 +92,8 @@ const (
 	ExpertInner
 	ExpertUp
 	ExpertDown
+	ExpertInnerBias
+	ExpertDownBias
 	roleCount
 )
 
@@ -122,8 +146,13 @@ func (t Tensor) FileShape() []int64 {
 	} else if t.Role == CorrectionBias {
 		return []int64{n}
 	}
-	if t.Transposed {
+	switch {
+	case t.Transposed:
 		return []int64{int64(t.Cols), int64(t.Rows)}
+	case t.ByExpert > 0:
+		return []int64{int64(t.ByExpert), int64(t.Cols / t.ByExpert)}
+	case t.Role == ActBeta || t.Role == ActEps:
+		return []int64{}
 	}
 	return t.Shape()
 }
@@ -141,7 +170,7 @@ const PrefixNames = "prefix"
 // Group is a set of tensors whose gradients become complete together and are reduced together: one gradient bucket.
 // The tensors lie one after another without gaps.
 type Group struct {
-	Name    string // "embedding", "layer.7", "norm" (tied head) or "head", "positions"
+	Name    string // "embedding", "layer.7", "norm" (tied head) or "head", "positions", "per-layer embedding"
 	Tensors []Tensor
 }
 
@@ -158,7 +187,8 @@ func (g Group) Elements() int64 {
 // changes every golden hash. The order is the embedding, the layers, then the final norm, followed by the head
 // unless it is tied. In a layer q|k|v lie side by side, so that they multiply as one matrix, and so do gate|up. A
 // learned table of positions comes last: its gradient, which is dense, becomes complete after that of the first
-// layer, and by then the head's part of a tied embedding is already being reduced.
+// layer, and by then the head's part of a tied embedding is already being reduced. The same holds for
+// per-layer embeddings.
 func (c Config) Groups() []Group {
 	n := families[c.Family].names
 	groups := make([]Group, 0, c.Layers+3)
@@ -174,6 +204,12 @@ func (c Config) Groups() []Group {
 		}
 		groups = append(groups, layer)
 	}
+	return append(groups, c.lastGroups()...)
+}
+
+// lastGroups are the groups after those of the layers.
+func (c Config) lastGroups() (groups []Group) {
+	n := families[c.Family].names
 	last := Group{Name: "norm", Tensors: c.norm(nil, FinalNorm, n.finalNorm, c.Hidden)}
 	if !c.Tied {
 		last.Name = "head"
@@ -182,6 +218,9 @@ func (c Config) Groups() []Group {
 	groups = append(groups, last)
 	if c.LearnedPositions {
 		groups = append(groups, Group{Name: "positions", Tensors: []Tensor{matrix(Positions, n.positions, c.MaxPositions, c.Hidden)}})
+	}
+	if c.PerLayerWidth > 0 {
+		groups = append(groups, c.perLayerGroup())
 	}
 	return groups
 }
@@ -203,9 +242,13 @@ func (c Config) layer(i int) []Tensor {
 	}
 	if t.l.Experts {
 		t.list = c.experts(t.list, t.prefix)
+		t.expertBiases()
 	}
 	t.norm(MLPNormAfter, c.Hidden)
+	t.unlike()
 	t.mixerVectors()
+	t.parameter(Sinks, t.l.Heads) // short vectors come last, so that the matrices stay aligned
+	t.xielu()
 	return t.list
 }
 
@@ -222,6 +265,13 @@ type layerTensors struct {
 func (t *layerTensors) norm(r Role, cols int) {
 	if name := t.names.modules[r]; name != "" {
 		t.list = t.c.norm(t.list, r, t.prefix+name, cols)
+	}
+}
+
+// parameter appends a vector that is no module's weight or bias, if the family has one in that role.
+func (t *layerTensors) parameter(r Role, cols int) {
+	if name := t.names.modules[r]; name != "" {
+		t.list = append(t.list, vector(r, t.prefix+name, cols))
 	}
 }
 
@@ -248,7 +298,7 @@ func (t *layerTensors) attention() {
 	if t.names.fused(Query) {
 		t.product(c.AttentionBias, c.Hidden, Query, q+2*kv)
 	} else {
-		t.product(c.AttentionBias, c.Hidden, Query, q, kv, kv)
+		t.product(c.AttentionBias, c.Hidden, Query, []int{q, kv, kv}[:1+t.l.KVMatrices()]...)
 	}
 	for j := range t.list[first:] {
 		if t.names.byHead {
@@ -258,7 +308,9 @@ func (t *layerTensors) attention() {
 	switch c.QKNorm {
 	case EachHead:
 		t.norm(QueryNorm, t.l.HeadDim)
-		t.norm(KeyNorm, t.l.HeadDim)
+		if t.l.KV != SharedKV {
+			t.norm(KeyNorm, t.l.HeadDim)
+		}
 	case AllOfThem:
 		t.norm(QueryNorm, q)
 		t.norm(KeyNorm, kv)
@@ -296,8 +348,8 @@ func (c Config) EmbeddingRows() int {
 
 // Params is the number of trained parameters; a tied head counts once.
 func (c Config) Params() int64 {
-	var n int64
-	for _, g := range (Config{Family: c.Family, Vocab: c.Vocab, Hidden: c.Hidden, MaxPositions: c.MaxPositions, Features: c.Features}).Groups() {
+	n := int64(c.Vocab) * int64(c.Hidden)
+	for _, g := range c.lastGroups() {
 		n += g.Elements()
 	}
 	each := map[Layer]int64{}

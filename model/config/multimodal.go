@@ -35,6 +35,13 @@ var composites = map[string]composite{
 		architecture: "Gemma3ForConditionalGeneration", text: map[string]string{"": "gemma3_text", "gemma3_text": "gemma3_text"}, tied: true,
 		defaults: `{"vocab_size": 262208, "hidden_size": 2304, "intermediate_size": 9216, "num_hidden_layers": 26, "num_attention_heads": 8}`,
 	},
+	"gemma4": {
+		architecture: "Gemma4ForConditionalGeneration", text: map[string]string{"": "gemma4_text", "gemma4_text": "gemma4_text"}, tied: true, defaults: gemma4Sizes,
+	},
+	"gemma4_unified": {
+		architecture: "Gemma4UnifiedForConditionalGeneration", tied: true, defaults: gemma4Sizes,
+		text: map[string]string{"": "gemma4_unified_text", "gemma4_unified_text": "gemma4_unified_text"},
+	},
 	"mistral3": {
 		architecture: "Mistral3ForConditionalGeneration", text: map[string]string{"": "mistral", "mistral": "mistral", "ministral3": "ministral3"}, tied: true,
 		defaults: `{"num_attention_heads": 32, "hidden_size": 4096, "intermediate_size": 14336}`,
@@ -170,7 +177,7 @@ func withoutImageRope(raw json.RawMessage) json.RawMessage {
 func withoutRewritten(members []strictjson.Member) json.RawMessage {
 	f := fieldsOf(members)
 	for key := range f {
-		if slices.Contains(rewrittenKeys, key) || key == "quantization_config" || key == "compression_config" || strings.HasPrefix(key, "skein_") {
+		if slices.Contains(rewrittenKeys, key) || key == perLayerVocabKey || key == "quantization_config" || key == "compression_config" || strings.HasPrefix(key, "skein_") {
 			delete(f, key)
 		}
 	}
@@ -192,6 +199,9 @@ func (c Config) multimodalJSON(textPart writer) ([]byte, error) {
 		if text != nil {
 			text[key] = top[key]
 		}
+	}
+	if text != nil && c.PerLayerWidth > 0 {
+		text[perLayerVocabKey] = mustJSON(c.Vocab)
 	}
 	if text != nil {
 		top["text_config"] = mustJSON(text)
@@ -233,11 +243,11 @@ func (c Config) ModuleName(name string) string {
 	return name
 }
 
-// OutsideText tells whether a tensor or module of a multimodal model is no part of its text model: it belongs to the vision
-// encoder, its projector, or the layers for multi-token prediction.
+// OutsideText tells whether a tensor or module of a multimodal model is no part of its text model: it belongs to an encoder
+// of images or sound, its projector, or the layers for multi-token prediction.
 func OutsideText(name string) bool {
 	part, _, _ := strings.Cut(strings.TrimPrefix(name, "model."), ".")
-	return slices.Contains([]string{"vision_tower", "vision_model", "multi_modal_projector", "visual", "mtp"}, part)
+	return slices.Contains([]string{"vision_tower", "vision_model", "multi_modal_projector", "visual", "mtp", "audio_tower", "embed_vision", "embed_audio", "vision_embedder"}, part)
 }
 
 func mustJSON(v any) json.RawMessage {

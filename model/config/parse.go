@@ -71,6 +71,7 @@ func resolve(o *object) (Config, error) {
 	c.readUnrotated(o)
 	c.readWindow(o)
 	c.rotateWindows(o)
+	c.readUnlikeLayers(o)
 	if o.err != nil {
 		return Config{}, o.err
 	}
@@ -336,7 +337,7 @@ var neutral = map[string][]string{
 	"use_parallel_residual":           {"false"},
 	"is_encoder_decoder":              {"false"},
 	"add_cross_attention":             {"false"},
-	"use_bidirectional_attention":     {"false"},
+	"use_bidirectional_attention":     {"false", `"vision"`},
 	"scale_attn_weights":              {"true"},
 	"scale_attn_by_inverse_layer_idx": {"false"},
 	"reorder_and_upcast_attn":         {"false"},

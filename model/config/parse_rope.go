@@ -25,7 +25,7 @@ func (c *Config) readRope(o *object) error {
 		if o.err != nil {
 			return o.err
 		}
-		if in == nil {
+		if in == nil || !o.has(key) && o.present("rope_scaling") { // the family's default gives way to either spelling
 			continue
 		}
 		if in = c.readLocal(in); in == nil {
@@ -151,7 +151,9 @@ var ropeKeys = map[string][]string{
 // readRopeObject reads one rope dictionary; theta is 0 if it holds none.
 func (c *Config) readRopeObject(top, in *object) (r RopeScaling, theta float64, err error) {
 	r, theta = c.readRopeKind(in), in.number("rope_theta", 0)
-	if share := in.number("partial_rotary_factor", orOne(c.RotaryShare)); share != orOne(c.RotaryShare) {
+	if r.Kind == "proportional" {
+		r.Share, r.Factor = in.number("partial_rotary_factor", 1), in.number("factor", 1)
+	} else if share := in.number("partial_rotary_factor", orOne(c.RotaryShare)); share != orOne(c.RotaryShare) {
 		if c.RotaryShare == 0 {
 			return r, 0, fmt.Errorf("%w: partial_rotary_factor is %g, and a %s model rotates whole heads here", ErrUnsupported, share, c.Family)
 		}
@@ -172,7 +174,7 @@ func (c *Config) readRopeObject(top, in *object) (r RopeScaling, theta float64, 
 		err = c.readLongRope(top, in, &r)
 		return r, theta, err
 	}
-	if r.Kind != "default" {
+	if r.Kind != "default" && r.Kind != "proportional" {
 		if !in.present("factor") {
 			return r, 0, fmt.Errorf("factor is missing; rope_type %s needs it", r.Kind)
 		}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -10,7 +11,7 @@ import (
 )
 
 // ropeKinds lists the rotary scalings that InvFreq computes.
-var ropeKinds = []string{"default", "dynamic", "linear", "llama3", "longrope", "yarn"}
+var ropeKinds = []string{"default", "dynamic", "linear", "llama3", "longrope", "proportional", "yarn"}
 
 func (r RopeScaling) validate() error {
 	if !slices.Contains(ropeKinds, r.Kind) {
@@ -30,6 +31,9 @@ func (r RopeScaling) validate() error {
 	if (r.Kind == "llama3" || r.Kind == "yarn" || r.Kind == "longrope") && (r.OriginalMaxPositions < 1 || r.OriginalMaxPositions > positionsMax) {
 		return fmt.Errorf("rope original_max_position_embeddings is %d; rope_type %s needs it from 1 to %d",
 			r.OriginalMaxPositions, r.Kind, positionsMax)
+	}
+	if r.Kind == "proportional" && (!(r.Share >= 0) || r.Share > 1) {
+		return fmt.Errorf("rope partial_rotary_factor is %g; it must be from 0 to 1", r.Share)
 	}
 	if r.Kind == "yarn" {
 		return r.validateYarn()
@@ -67,6 +71,7 @@ func (r RopeScaling) validateYarn() error {
 // unit in the last place. Powers and logarithms are those of package exact, so all machines have the same
 // frequencies.
 func (c Config) InvFreq(tokens int) (freq []float32, attention float32) {
+	c.HeadDim = cmp.Or(c.GlobalHeadDim, c.HeadDim)
 	freq = make([]float32, c.RotaryDims()/2)
 	for j := range freq {
 		freq[j] = 1 / c.period(j)
@@ -77,6 +82,11 @@ func (c Config) InvFreq(tokens int) (freq []float32, attention float32) {
 		for j := range freq {
 			freq[j] /= float32(r.Factor)
 		}
+	case "proportional":
+		for j := range freq {
+			freq[j] /= float32(r.Factor)
+		}
+		clear(freq[int(r.Share*float64(len(freq))):])
 	case "llama3":
 		for j := range freq {
 			freq[j] = r.llama3(freq[j])
@@ -101,7 +111,7 @@ func (c Config) InvFreq(tokens int) (freq []float32, attention float32) {
 
 // LocalInvFreq returns the frequencies of layers with a window, if these have a base of their own.
 func (c Config) LocalInvFreq() []float32 {
-	c.RopeTheta, c.Rope = c.LocalTheta, RopeScaling{Kind: "default"}
+	c.RopeTheta, c.Rope, c.GlobalHeadDim = c.LocalTheta, RopeScaling{Kind: "default"}, 0
 	freq, _ := c.InvFreq(1)
 	return freq
 }

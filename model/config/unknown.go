@@ -26,9 +26,7 @@ var foreign = []feature{
 	{about: "attention in chunks", keys: []string{"attention_chunk_size"}, layers: []string{"chunked_attention"}},
 	{about: "a mixture of experts of a kind of its own", keys: []string{"num_experts", "num_local_experts", "n_routed_experts", "moe_num_experts"}},
 	{about: "positions by ALiBi", keys: []string{"alibi"}},
-	{about: "embeddings in every layer", keys: []string{"hidden_size_per_layer_input"}},
-	{about: "keys and values that layers share", keys: []string{"num_kv_shared_layers"}},
-	{about: "heads of two sizes", keys: []string{"global_head_dim"}},
+	{about: "several residual streams", keys: []string{"altup_num_inputs"}},
 }
 
 // lacking lists what a config.json, or its text part, asks for and is not computed here, each with its key.

@@ -52,6 +52,7 @@ func (c Config) JSON(dtype string) ([]byte, error) {
 	c.writeChunks(&w)
 	c.writeWindow(&w)
 	c.writeMixers(&w)
+	c.writeUnlikeLayers(&w)
 	c.writeRope(&w)
 	for key, value := range fam.constant {
 		w.put(key, json.RawMessage(value))
@@ -109,7 +110,6 @@ func (c Config) writeRope(w *writer) {
 	if !c.Rotary() || c.Family == nemotronType {
 		return
 	}
-	w.put(c.key("rope_theta"), json.RawMessage(decimal(c.RopeTheta, 64)))
 	all := c.ropeObject()
 	old := all
 	switch c.Rope.Kind {
@@ -123,9 +123,15 @@ func (c Config) writeRope(w *writer) {
 		local := c
 		local.RopeTheta, local.Rope = c.LocalTheta, RopeScaling{Kind: "default"}
 		all, _ = json.Marshal(map[string]json.RawMessage{"full_attention": all, "sliding_attention": local.ropeObject()})
-		w.put("rope_local_base_freq", json.RawMessage(decimal(c.LocalTheta, 64)))
 	}
 	w.put("rope_parameters", all)
+	if families[c.Family].unlikeLayers {
+		return
+	}
+	if c.LocalTheta != 0 {
+		w.put("rope_local_base_freq", json.RawMessage(decimal(c.LocalTheta, 64)))
+	}
+	w.put(c.key("rope_theta"), json.RawMessage(decimal(c.RopeTheta, 64)))
 	w.put("rope_scaling", old)
 	if families[c.Family].rotation == allOrNoLayers {
 		w.put("position_embedding_type", map[bool]string{true: "rope", false: "nope"}[c.RotatedAt(0)])
@@ -155,7 +161,12 @@ func (c Config) ropeObject() json.RawMessage {
 	w.put("rope_type", r.Kind)
 	number("rope_theta", c.RopeTheta)
 	positive("partial_rotary_factor", c.RotaryShare)
-	if r.Kind != "default" {
+	if r.Kind == "proportional" {
+		number("partial_rotary_factor", r.Share)
+		if r.Factor != 1 { // transformers computes with it, but warns of it
+			number("factor", r.Factor)
+		}
+	} else if r.Kind != "default" {
 		w.put("type", r.Kind)
 		number("factor", r.Factor)
 	}

@@ -19,7 +19,7 @@ func Architecture(family string) string {
 			return name
 		}
 	}
-	return ""
+	return exports[family].arch
 }
 
 // metaWriter collects the metadata of a file.

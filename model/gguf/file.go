@@ -117,6 +117,9 @@ var names = map[config.Role]string{
 
 // storedName is the GGUF name of a tensor of group i.
 func (f *File) storedName(i int, t config.Tensor) string {
+	if name := exports[f.config.Family].name(i, t); name != "" {
+		return name
+	}
 	name, suffix := cmp.Or(f.arch.names[t.Role], names[t.Role]), ".weight"
 	switch {
 	case t.Mixer.Recurrent():

@@ -53,6 +53,12 @@ var loaded = map[string]keys{
 	"lfm2":           {"conv_bias": false},
 	"granite4-h":     {"mamba_d_state": 8, "mamba_proj_bias": false, "time_step_limit": nil},
 	"granite4-h-moe": {"mamba_d_state": 8},
+
+	"gemma4-e2b":     nil,
+	"gemma4-moe":     nil,
+	"gemma4-unified": {"attention_bias": false},
+	"gpt-oss":        {"swiglu_limit": 7.0},
+	"apertus":        nil,
 }
 
 // llamaCppTokens is the number of a golden's first tokens that llama.cpp was given.
@@ -100,6 +106,9 @@ func TestLlamaCppComputesWhatIsComputedHere(t *testing.T) {
 				if math.Abs(float64(x-want[i])) > 1e-3 { // the largest logits are near 3
 					t.Fatalf("logit %d is %v in llama.cpp, and %v here", i, x, want[i])
 				}
+			}
+			if WriteOnly(w.Model.Family) {
+				return
 			}
 			for _, path := range paths {
 				f, err := Open(path)

@@ -41,8 +41,11 @@ func Write(path string, src Source, opts Options) error {
 	if src.Config().VirtualTokens > 0 {
 		return fmt.Errorf("export to %s: a trained prompt is no part of a model's weights, and llama.cpp reads none", path)
 	}
-	s, err := newSheet(src, opts)
-	if err == nil {
+	var s *sheet
+	var err error
+	if x, ok := exports[src.Config().Family]; ok {
+		s, err = x.sheet(src, opts)
+	} else if s, err = newSheet(src, opts); err == nil {
 		err = s.check()
 	}
 	if err == nil {

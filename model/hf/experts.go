@@ -21,6 +21,9 @@ func (s stored) as(shape []int64, v view) stored {
 func (f *Folder) unstack() error {
 	stacks, _ := f.config.Stacks()
 	for _, stack := range stacks {
+		if err := f.unstackMXFP4(stack); err != nil {
+			return err
+		}
 		all, ok := f.tensors[stack.Name]
 		if !ok {
 			continue

@@ -327,7 +327,8 @@ func writeTensor(file vfs.File, src Source, dtype DType, t config.Tensor) error 
 		}
 		read = copyOf(whole)
 	}
-	empty := !t.Bias && !(t.Vector && src.Config().NormPlusOne) && t.Role != config.ALog && t.Role != config.StepBias && t.Part == config.NoAdapter // may be zero throughout; B of an adapter begins with zeros
+	offset := t.Bias || t.Elements() == 1 || slices.Contains([]config.Role{config.ALog, config.StepBias, config.Sinks}, t.Role) || t.Vector && src.Config().NormPlusOne
+	empty := !offset && t.Part == config.NoAdapter // others may be zero throughout; B of an adapter begins with zeros
 	err := writeValues(file, dtype, t.Elements(), func(off int64, dst []float32) error {
 		err := read(off, dst)
 		empty = empty && allZero(dst)

@@ -255,6 +255,9 @@ func (f *Folder) matchTensors() error {
 		if t.Role == config.CorrectionBias {
 			s = s.inTerms()
 		}
+		if t.Vector {
+			s.shape = t.Shape() // files have some with no dimension, or with two
+		}
 		matched[t.Name] = s
 	}
 	var buffers []string
@@ -262,6 +265,7 @@ func (f *Folder) matchTensors() error {
 		_, wanted := matched[name]
 		switch {
 		case wanted:
+		case f.config.Unused(name):
 		case isBuffer(name):
 			buffers = append(buffers, name)
 		case name == head && f.config.Tied:

@@ -41,7 +41,7 @@ func (f *Folder) separateText() error {
 		if other, twice := text[own]; twice {
 			return fmt.Errorf("tensors %q and %q are the same of the text part; remove one", other.name, name)
 		}
-		if config.OutsideText(name) || f.config.OfPredictionLayer(own) {
+		if config.OutsideText(name) || f.config.OfPredictionLayer(own) || f.config.Unused(own) {
 			p.tensors[name] = f.tensors[name]
 			continue
 		}

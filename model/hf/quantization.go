@@ -38,8 +38,8 @@ func quantizationOf(raw []byte) (quantization, error) {
 		return quantization{}, fmt.Errorf("config.json: %w", err)
 	}
 	var q, compressed quantization
-	var dtype, torchDType string
-	for key, to := range map[string]any{"quantization_config": &q, "compression_config": &compressed, "dtype": &dtype, "torch_dtype": &torchDType} {
+	var dtype, torchDType, family string
+	for key, to := range map[string]any{"quantization_config": &q, "compression_config": &compressed, "dtype": &dtype, "torch_dtype": &torchDType, "model_type": &family} {
 		if value, ok := keys[key]; ok {
 			if err := json.Unmarshal(value, to); err != nil {
 				return quantization{}, fmt.Errorf("config.json: %s is not valid: %w", key, err)
@@ -61,6 +61,9 @@ func quantizationOf(raw []byte) (quantization, error) {
 		if q.Block == nil {
 			q.Block = g.Weights.Block
 		}
+	}
+	if q.Method == "mxfp4" && family == "gpt_oss" { // its experts alone, see mxfp4.go
+		return q, nil
 	}
 	return q, q.check()
 }

@@ -26,6 +26,8 @@ type Golden struct {
 	CuDocs  []int32   // where documents begin
 	Logits  []float32 // [N, V]
 	Losses  []float64 // of ten AdamW steps on this batch
+	// BF16Cosine is the least cosine between a gradient of PyTorch in bf16 and in fp32, for models in which it is low; else 0.
+	BF16Cosine float64
 
 	raw   json.RawMessage
 	index map[string]struct {
@@ -72,11 +74,12 @@ func Load(t testing.TB, name string) Golden {
 	t.Helper()
 	g := Golden{Name: name}
 	var file struct {
-		Config    json.RawMessage
-		Documents [][]int32
-		Sequence  int
-		Losses    []float64
-		Tensors   map[string]struct {
+		Config     json.RawMessage
+		Documents  [][]int32
+		Sequence   int
+		Losses     []float64
+		BF16Cosine float64
+		Tensors    map[string]struct {
 			Shape  []int64
 			Offset int64
 		}
@@ -95,7 +98,7 @@ func Load(t testing.TB, name string) Golden {
 		t.Fatalf("golden %s: %v", name, err)
 	}
 	g.raw, g.index, g.SeqLen, g.Losses = file.Config, file.Tensors, file.Sequence, file.Losses
-	g.CuDocs = []int32{0}
+	g.CuDocs, g.BF16Cosine = []int32{0}, file.BF16Cosine
 	for _, lens := range file.Documents {
 		for _, n := range lens {
 			g.CuDocs = append(g.CuDocs, g.CuDocs[len(g.CuDocs)-1]+n)
@@ -245,8 +248,9 @@ func value(name string, sum int) float32 {
 	return float32(sum-393210) / 65536 * 0.15
 }
 
+// isNorm tells whether a tensor is a norm's weight or another factor, which is drawn near 1.
 func isNorm(name string) bool {
-	for _, suffix := range []string{"norm.weight", "ln_1.weight", "ln_2.weight", "ln_f.weight"} {
+	for _, suffix := range []string{"norm.weight", "ln_1.weight", "ln_2.weight", "ln_f.weight", "norm_1.weight", "norm_2.weight", "scale", "layer_scalar", "beta"} {
 		if strings.HasSuffix(name, suffix) {
 			return true
 		}

@@ -50,6 +50,8 @@ func (f *Folder) match(c config.Config) (*matcher, error) {
 	for _, module := range slices.Sorted(maps.Keys(f.modules)) {
 		if config.OutsideText(module) {
 			m.vision++
+		} else if c.Unused(config.TextName(module) + ".") { // older versions of transformers have such modules
+			continue
 		} else if err := m.module(module, f.modules[module]); err != nil {
 			return nil, err
 		}

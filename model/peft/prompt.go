@@ -28,6 +28,9 @@ func (f *Folder) checkPrompt() error {
 
 // CheckPrompt refuses models before whose tokens no prompt can stand as peft puts it there.
 func CheckPrompt(c config.Config) error {
+	if c.GlobalHeadDim != 0 {
+		return fmt.Errorf("the layers of a %s model differ in their keys and values, so peft's files hold no prefix for it, and its embedding has a factor, so no prompt; train an adapter", c.Family)
+	}
 	if c.EmbeddingScale() != 1 && !c.Prefix {
 		return fmt.Errorf("a %s model multiplies its embedding by a factor, and versions of transformers differ in whether a prompt is multiplied too; take method prefix, or train an adapter", c.Family)
 	}

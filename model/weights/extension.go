@@ -9,7 +9,7 @@ import (
 	"github.com/skein-ml/skein/model/hf"
 )
 
-// extension is a model with more rows in its embedding and head than its files have.
+// extension is a model with more rows in its embeddings and head than its files have.
 type extension struct {
 	Model
 	config config.Config
@@ -25,7 +25,10 @@ func WithVocab(m Model, vocab int) Model {
 	}
 	c.Vocab = vocab
 	e := &extension{m, c, map[string]func() ([]float32, error){}}
-	for _, name := range []string{c.EmbeddingName(), c.HeadName()} {
+	for _, name := range []string{c.EmbeddingName(), c.HeadName(), c.PerLayerName()} {
+		if name == "" {
+			continue
+		}
 		e.means[name] = sync.OnceValues(func() ([]float32, error) { return meanRow(m, name) })
 	}
 	return e
@@ -34,18 +37,18 @@ func WithVocab(m Model, vocab int) Model {
 // meanRow is the mean of the rows of an embedding or head. It is cut to BF16, so that a model in BF16 stays one.
 func meanRow(m Model, name string) ([]float32, error) {
 	const rowsAtOnce = 256
-	c := m.Config()
-	sums, buf := make([]float64, c.Hidden), make([]float32, rowsAtOnce*c.Hidden)
+	c, width := m.Config(), int(m.Shape(name)[1])
+	sums, buf := make([]float64, width), make([]float32, rowsAtOnce*width)
 	for first := 0; first < c.Vocab; first += rowsAtOnce {
-		rows := buf[:min(rowsAtOnce, c.Vocab-first)*c.Hidden]
-		if err := m.ReadRange(name, int64(first)*int64(c.Hidden), rows); err != nil {
+		rows := buf[:min(rowsAtOnce, c.Vocab-first)*width]
+		if err := m.ReadRange(name, int64(first)*int64(width), rows); err != nil {
 			return nil, err
 		}
 		for i, x := range rows {
-			sums[i%c.Hidden] += float64(x)
+			sums[i%width] += float64(x)
 		}
 	}
-	mean := make([]float32, c.Hidden)
+	mean := make([]float32, width)
 	for i, sum := range sums {
 		mean[i] = math.Float32frombits(math.Float32bits(float32(sum/float64(c.Vocab))) &^ 0xffff)
 	}
@@ -61,16 +64,19 @@ func (e *extension) Passthrough() *hf.Passthrough { return hf.PassthroughOf(e.Mo
 // Shape implements [config.Weights].
 func (e *extension) Shape(name string) []int64 {
 	if e.means[name] != nil {
-		return []int64{int64(e.config.Vocab), int64(e.config.Hidden)}
+		return []int64{int64(e.config.Vocab), e.Model.Shape(name)[1]}
 	}
 	return e.Model.Shape(name)
 }
 
 // ReadRange implements [config.Weights].
 func (e *extension) ReadRange(name string, elemOff int64, dst []float32) error {
-	width := int64(e.config.Hidden)
+	if e.means[name] == nil {
+		return e.Model.ReadRange(name, elemOff, dst)
+	}
+	width := e.Model.Shape(name)[1]
 	stored, end := int64(e.Model.Config().Vocab)*width, elemOff+int64(len(dst))
-	if e.means[name] == nil || end <= stored {
+	if end <= stored {
 		return e.Model.ReadRange(name, elemOff, dst)
 	}
 	if end > int64(e.config.Vocab)*width {

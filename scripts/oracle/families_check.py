@@ -48,7 +48,7 @@ def main():
                 model, report = golden.auto(conf).from_pretrained(f"{out}/{name}", dtype=torch.float32, attn_implementation="eager", **golden.EXPERTS,
                     output_loading_info=True)
             model.eval()
-            problems = [f"{k}: {v}" for k, v in report.items() if v] + [str(w.message) for w in warned] + said.lines
+            problems = [f"{k}: {v}" for k, v in report.items() if v] + [str(w.message) for w in warned] + [line for line in said.lines if "CUDA-fused xIELU" not in line]
             want, got = original.state_dict(), model.state_dict()
             problems += [f"{k} differs" for k in want if k not in got or not torch.equal(want[k], got[k])]
             ids = torch.arange(40).remainder(model.config.get_text_config().vocab_size)[None]

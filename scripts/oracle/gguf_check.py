@@ -15,6 +15,7 @@ import tempfile
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
+WRITTEN_ONLY = {"gemma4-e2b", "gemma4-moe", "gemma4-unified", "gpt-oss", "apertus"}
 
 
 def test(out, **how):
@@ -57,7 +58,7 @@ def main():
         (ROOT / "model/gguf/testdata/llamacpp.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
         if len(sys.argv) > 2:
             sys.path[:0] = [sys.argv[2], f"{sys.argv[2]}/gguf-py"]
-            for name in golden:
+            for name in golden.keys() - WRITTEN_ONLY:
                 convert(Path(out) / name)
         return test(out).returncode
 

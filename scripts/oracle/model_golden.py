@@ -42,6 +42,11 @@ GRANITE_H = dict(MIXTURE, model_type="granitemoehybrid", architectures=["Granite
 NEMOTRON = dict(model_type="nemotron_h", architectures=["NemotronHForCausalLM"], vocab_size=47, hidden_size=24, intermediate_size=21, num_attention_heads=2,
     num_key_value_heads=1, head_dim=10, layer_norm_epsilon=1e-3, max_position_embeddings=64, mamba_num_heads=6, mamba_head_dim=5, ssm_state_size=7, n_groups=2,
     chunk_size=16, time_step_min=0.4)
+GEMMA4 = dict(SMALL, model_type="gemma4_text", architectures=["Gemma4ForCausalLM"], hidden_act="gelu_pytorch_tanh", hidden_size=24, intermediate_size=19,
+    rms_norm_eps=0.9,  # or scores, which have no 1/√D, would be so large that rounding decides between keys
+    head_dim=6, global_head_dim=12, sliding_window=7, layer_types=["sliding_attention", "full_attention"], hidden_size_per_layer_input=0, rope_theta=None,
+    rope_parameters=dict(sliding_attention=dict(rope_type="default", rope_theta=300.0),
+        full_attention=dict(rope_type="proportional", partial_rotary_factor=0.5, rope_theta=50.0)))
 MODELS = {
     "llama-tied-gqa": dict(COMMON, model_type="llama", architectures=["LlamaForCausalLM"], vocab_size=67, hidden_size=39,
         intermediate_size=56, num_attention_heads=3, num_key_value_heads=1, head_dim=16, rms_norm_eps=1e-3, rope_theta=10000.0,
@@ -115,6 +120,16 @@ MODELS = {
         intermediate_size=46, num_attention_heads=4, num_key_value_heads=1, head_dim=12, query_pre_attn_scalar=17,
         sliding_window=7, layer_types=["sliding_attention", "full_attention", "sliding_attention"],
         rope_theta=50000.0, rope_local_base_freq=300.0, rope_scaling=dict(rope_type="linear", factor=8.0)),
+    "gemma4-e2b": dict(GEMMA4, num_hidden_layers=6, layer_types=["sliding_attention", "sliding_attention", "full_attention", "sliding_attention"] + 2 * ["full_attention"],
+        num_kv_shared_layers=3, use_double_wide_mlp=True, hidden_size_per_layer_input=5, vocab_size_per_layer_input=47, num_attention_heads=2, num_key_value_heads=1,
+        final_logit_softcapping=2.0),
+    "gemma4-moe": dict(GEMMA4, vocab_size=60, attention_k_eq_v=True, num_global_key_value_heads=1, enable_moe_block=True, num_experts=4, top_k_experts=2, moe_intermediate_size=9),
+    "gemma4-unified": dict(GEMMA4, model_type="gemma4_unified_text", architectures=["Gemma4UnifiedForCausalLM"], attention_k_eq_v=True,
+        num_global_key_value_heads=1, attention_bias=True, tie_word_embeddings=False),
+    "gpt-oss": dict(SMALL, vocab_size=59, model_type="gpt_oss", architectures=["GptOssForCausalLM"], hidden_size=24, intermediate_size=11, num_local_experts=4, num_experts_per_tok=2,
+        sliding_window=7, swiglu_limit=1.25, rope_scaling=dict(rope_type="yarn", factor=4.0, truncate=False, original_max_position_embeddings=16)),
+    "apertus": dict(SMALL, model_type="apertus", architectures=["ApertusForCausalLM"], hidden_act="xielu", head_dim=None,
+        rope_scaling=dict(rope_type="llama3", factor=8.0, low_freq_factor=1.0, high_freq_factor=4.0, original_max_position_embeddings=16)),
     "phi3": dict(COMMON, model_type="phi3", architectures=["Phi3ForCausalLM"], vocab_size=56, hidden_size=40, intermediate_size=42,
         num_attention_heads=4, num_key_value_heads=2, rms_norm_eps=1e-3, rope_theta=10000.0, max_position_embeddings=64,
         original_max_position_embeddings=64, tie_word_embeddings=False, sliding_window=21, pad_token_id=0),
@@ -170,7 +185,7 @@ MODELS = {
     "gpt2-erf-untied": dict(GPT2, vocab_size=63, n_embd=40, n_head=5, n_inner=None, activation_function="gelu",
         tie_word_embeddings=False),
 }
-MODELS = {name: {k: v for k, v in conf.items() if k != "head_dim" or v} for name, conf in MODELS.items()}
+MODELS = {name: {k: v for k, v in conf.items() if k not in ("head_dim", "rope_theta") or v} for name, conf in MODELS.items()}
 
 # Models with images, of which text alone is given. Each is also saved whole, in a folder of its name.
 TEXT = dict(num_hidden_layers=2, vocab_size=37, hidden_size=16, intermediate_size=19, num_attention_heads=2, num_key_value_heads=1, rms_norm_eps=1e-3,
@@ -181,6 +196,15 @@ MULTIMODAL = {
     "gemma3": dict(model_type="gemma3", architectures=["Gemma3ForConditionalGeneration"], vision_config=SEEING, mm_tokens_per_image=1,
         text_config=dict(TEXT, model_type="gemma3_text", head_dim=12, sliding_window=7, layer_types=["sliding_attention", "full_attention"],
             rope_scaling=dict(rope_type="linear", factor=8.0))),
+    "gemma4": dict(model_type="gemma4", architectures=["Gemma4ForConditionalGeneration"],
+        vision_config=dict(hidden_size=8, intermediate_size=8, num_hidden_layers=1, num_attention_heads=1, num_key_value_heads=1, head_dim=8, patch_size=2,
+            position_embedding_size=4),
+        text_config=dict(TEXT, num_hidden_layers=3, rms_norm_eps=0.9, head_dim=6, global_head_dim=16, sliding_window=7, layer_types=["sliding_attention"] + 2 * ["full_attention"],
+            num_kv_shared_layers=1, hidden_size_per_layer_input=4, vocab_size_per_layer_input=37)),
+    "gemma4_unified": dict(model_type="gemma4_unified", architectures=["Gemma4UnifiedForConditionalGeneration"],
+        vision_config=dict(patch_size=2, pooling_kernel_size=1, mm_embed_dim=8, mm_posemb_size=4, output_proj_dims=8),
+        text_config=dict(TEXT, num_key_value_heads=2, rms_norm_eps=0.9, head_dim=6, global_head_dim=16, sliding_window=7, layer_types=["sliding_attention", "full_attention"],
+            attention_k_eq_v=True, num_global_key_value_heads=1)),
     "mistral3": dict(model_type="mistral3", architectures=["Mistral3ForConditionalGeneration"], vision_config=dict(SEEING, model_type="pixtral"),
         tie_word_embeddings=False, image_token_index=99, text_config=dict(TEXT, model_type="mistral", head_dim=12, sliding_window=None, rope_theta=1e9)),
     "llama4": dict(model_type="llama4", architectures=["Llama4ForConditionalGeneration"], text_config=dict(TEXT, **LLAMA4, use_qk_norm=False),
@@ -200,7 +224,8 @@ MULTIMODAL = {"multimodal/" + name: conf for name, conf in MULTIMODAL.items()}
 LONG = {"long/llama4": dict(MODELS["llama4"], vocab_size=31, max_position_embeddings=160, num_experts_per_tok=2,
     rope_scaling=dict(rope_type="llama3", factor=16.0, low_freq_factor=1.0, high_freq_factor=1.0, original_max_position_embeddings=32))}
 LONG_DOCS = [[20, 140]]
-NORMS = ("norm.weight", "ln_1.weight", "ln_2.weight", "ln_f.weight")
+NORMS = ("norm.weight", "ln_1.weight", "ln_2.weight", "ln_f.weight", "norm_1.weight", "norm_2.weight", "scale", "layer_scalar", "beta")  # and other factors
+BUFFERS = ("layer_scalar", "act_fn.beta", "act_fn.eps")  # in files, and not trained
 EXPERTS = dict(experts_implementation="eager")  # the others want widths that are multiples of 4
 T = 48
 DOCS = [[20, 17, 11], [31, 1, 16]]
@@ -280,7 +305,7 @@ def build(conf):
     with torch.no_grad():
         for k, p in (part for k, p in m.named_parameters() for part in stored(m, k, p)):
             x = torch.from_numpy(draw(k, p.numel()))
-            if k.endswith(NORMS) and m.config.model_type.startswith(("gemma", "qwen3_5")):
+            if k.endswith(NORMS) and m.config.model_type.startswith(("gemma2", "gemma3", "qwen3_5")):
                 x -= 1  # the family adds 1 to the weight
             if is_conv1d(m, k):
                 p.copy_(x.reshape(p.shape[::-1]).T)
@@ -288,10 +313,17 @@ def build(conf):
                 p.copy_(by_head(x.reshape(p.shape), (3, m.config.num_attention_heads)))
             else:
                 p.copy_(x.reshape(p.shape))
+        for k, b in buffers(m):
+            b.copy_(torch.from_numpy(draw(k, 1)).reshape(b.shape))
         for k, b in corrections(m):
             b.copy_(torch.from_numpy(draw(k, b.numel())).reshape(b.shape) + 32)  # bf16 would round the differences away
-    m.get_input_embeddings().padding_idx = None  # or the padding token's embedding would learn nothing
+    for table in (x for x in m.modules() if isinstance(x, torch.nn.Embedding)):
+        table.padding_idx = None  # or the padding token's embedding would learn nothing
     return m.eval()  # without dropout
+
+
+def buffers(m):
+    return [stored(m, k, b)[0] for k, b in m.named_buffers() if k.endswith(BUFFERS)]
 
 
 def corrections(m):
@@ -310,11 +342,13 @@ def stored(m, name, t):
     if m.config.model_type == "mixtral":
         name, gate, up, down = name.replace(".mlp.", ".block_sparse_moe."), "w1", "w3", "w2"
     name = name.replace("block_sparse_moe.router.weight", "block_sparse_moe.router.layer.weight")
-    if ".experts." not in name:
+    if ".experts." not in name or name.endswith("bias"):
         return [(name, t)]
     prefix, _, kind = name.rpartition(".")
     if "llama4" in m.config.model_type:
         t = t.transpose(1, 2)
+    if m.config.model_type == "gpt_oss":
+        return [(f"{prefix}.{e}.{kind}.weight", x.T) for e, x in enumerate(t)]
     if kind != "gate_up_proj":
         return [(f"{prefix}.{e}.{down if kind == 'down_proj' else up}.weight", x) for e, x in enumerate(t)]
     return [(f"{prefix}.{e}.{half}.weight", x) for e, both in enumerate(t) for half, x in zip((gate, up), both.chunk(2))]
@@ -348,6 +382,19 @@ def check_mask(m, conf):
     assert torch.allclose(ours, theirs, atol=1e-4), (ours - theirs).abs().max()
 
 
+def bf16_cosine(m, run, loss):
+    """The least cosine between a gradient of PyTorch's own bf16 and that of its fp32."""
+    narrow = copy.deepcopy(m)
+    narrow.zero_grad()
+    for p in narrow.parameters():
+        p.data = p.data.bfloat16()
+    for _, b in buffers(narrow):
+        b.data = b.data.bfloat16()
+    loss(run(narrow).float()).backward()
+    pairs = [zip(stored(m, k, p.grad), stored(m, k, q.grad)) for (k, p), q in zip(m.named_parameters(), narrow.parameters())]
+    return min(F.cosine_similarity(a.flatten(), b.flatten().float(), 0, eps=0).item() for pair in pairs for (_, a), (_, b) in pair)
+
+
 def main():
     global T, DOCS
     for name, conf in (MODELS | MULTIMODAL | LONG).items():
@@ -371,6 +418,10 @@ def main():
         logits = run()
         first = loss(logits)
         first.backward()
+        more = {}
+        if name.startswith(("gemma4", "gpt-oss")):  # scores without 1/√D, and clamps, make bf16 coarser
+            half = {kind: x.clamp(min=torch.finfo(torch.bfloat16).min).bfloat16() for kind, x in att.items()}
+            more["bf16Cosine"] = bf16_cosine(m, lambda model: model(input_ids=ids, position_ids=pos, attention_mask=half).logits, loss)
         out = {"logits": logits.detach().reshape(-1, logits.size(-1)).contiguous(),
                "ids": ids.reshape(-1).to(torch.int32), "targets": targets.reshape(-1).to(torch.int32)}
         for k, g in (part for k, p in m.named_parameters() if p.grad is not None for part in stored(m, k, p.grad.detach())):
@@ -380,8 +431,10 @@ def main():
             out["grad." + k] = g.clone().contiguous()
         for k, b in corrections(m):
             out["grad." + k] = torch.zeros(3 * b.numel())  # Skein holds it as three terms
-        decay = [p for k, p in m.named_parameters() if p.dim() > 1]
-        other = [p for k, p in m.named_parameters() if p.dim() <= 1]
+        for k, _ in buffers(m):
+            out["grad." + k] = torch.zeros(1)
+        decay = [p for k, p in m.named_parameters() if p.dim() > 1 and not k.endswith("bias")]
+        other = [p for k, p in m.named_parameters() if p.dim() <= 1 or k.endswith("bias")]
         opt = torch.optim.AdamW([{"params": decay, "weight_decay": 0.1}, {"params": other, "weight_decay": 0.0}], lr=1e-3,
                                 betas=(0.9, 0.95), eps=1e-8)
         losses = []
@@ -399,7 +452,7 @@ def main():
         with open(os.path.join(OUT, name + ".bin"), "wb") as f:
             f.write(blob)
         with open(os.path.join(OUT, name + ".json"), "w") as f:
-            json.dump({"config": conf, "documents": DOCS, "sequence": T, "losses": losses, "tensors": index}, f, indent=1)
+            json.dump({"config": conf, "documents": DOCS, "sequence": T, "losses": losses, **more, "tensors": index}, f, indent=1)
             f.write("\n")
         print(f"{name}: loss {first.item():.6f}, max logit {logits.abs().max():.2f}, losses {losses[0]:.4f} -> {losses[-1]:.4f}")
 

@@ -40,9 +40,10 @@ func workOf(c config.Config, trained int64, tokens int) (w work) {
 	for layer := range c.Layers {
 		l := c.Layer(layer)
 		w.products += float64(c.Hidden*(l.MixerInCols()+l.MixerOutCols()) + l.Latent.QueryRank*l.QueryCols() + l.Latent.KVRank*l.KeyValueUpCols())
+		w.products += float64(3 * c.Hidden * l.PerLayer) // its gate, its output, and its part of the projection
 		mlp := float64(c.Hidden * l.MLP)
-		if c.ExpertsAt(layer) {
-			mlp = float64(c.Hidden * (c.ExpertMLP*c.TokenExperts + c.SharedMLP))
+		if l.Experts {
+			mlp += float64(c.Hidden * c.ExpertMLP * c.TokenExperts)
 		}
 		mlps += mlp
 		met := float64(tokens)

@@ -368,7 +368,7 @@ func tensor(x config.Tensor) shard.Tensor {
 	if !x.Vector {
 		t.Cols = int64(x.Cols)
 	}
-	t.Embedding = x.Part == config.TokenRows || x.Part == config.NoAdapter && (x.Role == config.Embedding || x.Role == config.Positions)
+	t.Embedding = x.Part == config.TokenRows || x.Part == config.NoAdapter && (x.Role == config.Embedding || x.Role == config.Positions || x.Role == config.PerLayerEmbedding)
 	return t
 }
 
