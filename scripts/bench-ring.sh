@@ -18,7 +18,8 @@
 # bandwidth, 2(n-1)/n bytes over time, in Gbit/s; for 4 KiB they are the time in µs. ratio says how much better the ring is.
 # step is the ring together with the vote and the decision record, which a training step has between reduce and gather.
 # busy is the processor time of a call in all workers together, in ms, ours/Gloo's: it says more than time where others use the machine too.
-# For 64 MiB between hosts there is a third one, and tcp: what TCP takes alone, to move the same bytes and do nothing else.
+# For 64 MiB between hosts there is a third one, and tcp: what TCP takes alone, to move the same bytes and do nothing else. Over
+# TLS these are of TLS alone, and aes is the processor time of its cipher alone.
 set -euo pipefail
 
 cd "$(dirname "$0")/.."
@@ -146,19 +147,21 @@ lines() {
 	local world=$1 shape=$2 name file size
 	for file in plain tls; do
 		name=w$world-$shape
-		touch "$work/tcp"
+		touch "$work/$file-alone" "$work/$file-aes"
 		[ $file = plain ] || name+=-tls
 		for size in $LARGE $SMALL; do
 			awk -v name="$name" -v n="$world" -v bytes="$size" -v large="$LARGE" \
 				-v ours="$(best "$work/$file" "$world" "$size" 3)" -v step="$(best "$work/$file" "$world" "$size" 4)" \
 				-v busy="$(best "$work/$file" "$world" "$size" 5)" -v peer="$(best "$work/gloo" "$world" "$size" 3)" \
 				-v theirs="$(best "$work/gloo" "$world" "$size" 4)" \
-				-v tcp="$(best "$work/tcp" "$world" "$size" 3)" -v alone="$(best "$work/tcp" "$world" "$size" 5)" 'BEGIN {
+				-v tcp="$(best "$work/$file-alone" "$world" "$size" 3)" -v alone="$(best "$work/$file-alone" "$world" "$size" 5)" \
+				-v aes="$(best "$work/$file-aes" "$world" "$size" 5)" 'BEGIN {
 				k = 2 * (n - 1) / n * bytes * 8 / 1e9
 				if (bytes == large) printf "bench ring-64MiB-%s ours=%.2f peer=%.2f unit=Gbit/s ratio=%.2f step=%.2f", name, k / ours, k / peer, peer / ours, k / step
 				else printf "bench ring-4KiB-%s ours=%.0f peer=%.0f unit=µs ratio=%.2f step=%.0f", name, ours * 1e6, peer * 1e6, peer / ours, step * 1e6
 				printf " busy=%.2f/%.2f", busy * 1e3, theirs * 1e3
 				if (tcp != "") printf "/%.2f tcp=%.2f", alone * 1e3, k / tcp
+				if (aes != "") printf " aes=%.2f", aes * 1e3
 				print "" }'
 		done
 	done
@@ -169,13 +172,16 @@ certificates
 hosts
 for shape in $SHAPES; do
 	shape "$shape"
-	rm -f "$work"/{plain,tls,gloo,tcp}
+	rm -f "$work"/{plain,tls,gloo}{,-alone,-aes}
 	for _ in $(seq "$ROUNDS"); do
 		gloo "$shape" >>"$work/gloo"
 		for world in $WORLDS; do
 			ours "$shape" "$world" >>"$work/plain"
 			ours "$shape" "$world" -certs "$work" >>"$work/tls"
-			[ "$shape" = machine ] || ours "$shape" "$world" -tcp -bytes "$LARGE" >>"$work/tcp"
+			[ "$shape" != machine ] || continue
+			ours "$shape" "$world" -tcp -bytes "$LARGE" >>"$work/plain-alone"
+			ours "$shape" "$world" -tcp -certs "$work" -bytes "$LARGE" >>"$work/tls-alone"
+			"$work/ringbench" -aes -addresses "$(seq -s , "$world")" -bytes "$LARGE" | sed "s/^/$world /" >>"$work/tls-aes"
 		done
 	done
 	for world in $WORLDS; do lines "$world" "$shape"; done

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/skein-ml/skein/allreduce"
+	"github.com/skein-ml/skein/device"
 	"github.com/skein-ml/skein/device/cpu"
 	"github.com/skein-ml/skein/shard"
 )
@@ -34,6 +35,7 @@ type options struct {
 	apart     bool
 	strands   int
 	tcp       bool
+	aes       bool
 }
 
 func main() {
@@ -61,7 +63,8 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.certs, "certs", "", "`folder` with ca.crt, tls.crt, tls.key: mutual TLS")
 	f.BoolVar(&o.apart, "apart", false, "send through the network even to workers on this machine")
 	f.IntVar(&o.strands, "strands", 0, "`connections` for large frames; 0: by the number of processors")
-	f.BoolVar(&o.tcp, "tcp", false, "measure what TCP takes alone: send the same bytes, and do nothing else")
+	f.BoolVar(&o.tcp, "tcp", false, "measure what TCP takes alone: send the same bytes, and do nothing else; with -certs, what TLS takes")
+	f.BoolVar(&o.aes, "aes", false, "measure what AES-GCM takes alone: encrypt and decrypt the bytes of all workers here, and send nothing")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
@@ -90,7 +93,23 @@ func (m *memory) Reduced(_ int, r shard.Range) []byte                { return m.
 func (m *memory) Gathered(_ int, r shard.Range) []byte               { return m.sum[4*r.Lo : 4*r.Hi] }
 func (m *memory) ElemBytes() int                                     { return 4 }
 
+// allocate returns memory such as a worker's gradients lie in, on huge pages if the system has them. It lasts as long as the process.
+func allocate(bytes int64) (a, b []byte, err error) {
+	dev, err := cpu.New(cpu.Options{Path: "generic", Threads: 1})
+	if err != nil {
+		return nil, nil, err
+	}
+	buf, err := dev.Alloc(2*bytes, device.KindGradients)
+	if err != nil {
+		return nil, nil, err
+	}
+	return dev.Host(buf)[:bytes], dev.Host(buf)[bytes:], nil
+}
+
 func run(ctx context.Context, o options, out io.Writer) error {
+	if o.aes {
+		return cipherFloor(o, out)
+	}
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	var config *tls.Config
 	if o.certs != "" {
@@ -105,7 +124,7 @@ func run(ctx context.Context, o options, out io.Writer) error {
 	}
 	if o.tcp {
 		defer nl.Close()
-		return floor(ctx, o, nl, out)
+		return floor(ctx, o, nl, config, out)
 	}
 	l := allreduce.Listen(nl, allreduce.ListenerConfig{TLS: config, Apart: o.apart, Strands: o.strands, Log: log})
 	defer l.Close()
@@ -129,7 +148,10 @@ func measure(ctx context.Context, o options, l *allreduce.Listener, config *tls.
 		return err
 	}
 	padded := 4 * table.Bucket(0).Padded
-	m := &memory{make([]byte, padded), make([]byte, padded)}
+	m := &memory{}
+	if m.grad, m.sum, err = allocate(padded); err != nil {
+		return err
+	}
 	for i := range padded / 4 {
 		binary.LittleEndian.PutUint32(m.grad[4*i:], math.Float32bits(float32(o.worker+1)))
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -11,14 +12,19 @@ import (
 )
 
 // floor measures what TCP takes alone: each worker sends the bytes of an all-reduce to the next one and receives as many,
-// and nobody adds, checks or looks at them. No ring over TCP can be faster.
-func floor(ctx context.Context, o options, nl net.Listener, out io.Writer) error {
+// and nobody adds, checks or looks at them. No ring over TCP can be faster. With a config, they go through TLS.
+func floor(ctx context.Context, o options, nl net.Listener, config *tls.Config, out io.Writer) error {
 	next, prev, err := neighbours(ctx, o, nl)
 	if err != nil {
 		return err
 	}
 	defer next.Close()
 	defer prev.Close()
+	if config != nil {
+		if next, prev, err = secured(ctx, o, next, prev, config); err != nil {
+			return err
+		}
+	}
 	for _, size := range o.sizes {
 		best, busy, err := moved(o, next, prev, size)
 		if err != nil {
@@ -46,7 +52,10 @@ func neighbours(ctx context.Context, o options, nl net.Listener) (next, prev net
 // moved returns the least time of a round, and the mean processor time of all workers.
 func moved(o options, next, prev net.Conn, size int64) (best, busy time.Duration, err error) {
 	workers := int64(len(o.addresses))
-	from, to := make([]byte, size), make([]byte, size)
+	from, to, err := allocate(size)
+	if err != nil {
+		return 0, 0, err
+	}
 	for i := range from { // pages that were never written are one page
 		from[i], to[i] = byte(i), byte(i)
 	}
