@@ -194,6 +194,9 @@ func (r *Report) compare(spec *jobspec.Sweep, s State, rows []Row) {
 	if len(best.Parts) < partsLeast {
 		r.Notes = append(r.Notes, fmt.Sprintf("data.validation has %s, too few to tell any trials apart; hold out a hundred or more", console.Plural(len(best.Parts), "example")))
 	}
+	if slices.ContainsFunc(spec.Keys, func(k jobspec.SweepKey) bool { return strings.HasPrefix(k.Path, "train.loss.") }) {
+		r.Notes = append(r.Notes, "keys of train.loss may change what the held-out loss measures, so the lowest need not be the best model; compare the first trials with skein eval")
+	}
 	if unpaired {
 		r.Notes = append(r.Notes, "some trials tokenize, pack or mask the held-out data differently: they are compared by their intervals alone, and losses over other tokens are not comparable")
 	}

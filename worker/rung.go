@@ -8,7 +8,6 @@ import (
 
 	"github.com/skein-ml/skein/checkpoint"
 	"github.com/skein-ml/skein/sweep"
-	"github.com/skein-ml/skein/worker/inference"
 	"github.com/skein-ml/skein/worker/measure"
 )
 
@@ -45,14 +44,11 @@ func (r *run) measureScore(ctx context.Context, t measure.Team, step int64) erro
 	if over, err := r.evaluation.Begin(ctx, t, r.tr.StepsDone(), r.store.HasResult(step, scoreName)); over || err != nil {
 		return err
 	}
-	m, stream, hooks, err := r.tr.Model(ctx)
+	x, err := r.model(ctx)
 	if err != nil {
 		return err
 	}
-	x := inference.Model{Transformer: m, Stream: stream, Hooks: hooks, Language: r.Language, Rows: r.Config.Batch.Micro, SeqLen: r.Config.Batch.SeqLen}
-	data := x.HeldOut(r.Device, r.Validation)
-	data.OnDemand, data.ByDocument = r.tr.OnDemand(), true
-	held, err := r.evaluation.HeldOut(ctx, t, data)
+	held, err := r.heldOut(ctx, t, x)
 	if err == nil {
 		r.noteScore(held.Loss)
 	}

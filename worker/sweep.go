@@ -217,7 +217,7 @@ func (s *sweeper) job(number int) (*jobspec.Job, error) {
 // baseKey is equal for jobs that can share the passes over their base; "": the job shares none.
 func baseKey(job *jobspec.Job) string {
 	j, a := *job, job.Adapter
-	if !j.Method.Adapts() || len(a.AlsoTrain)+len(a.TrainTokens) > 0 || j.Data.ChatTemplate != "" {
+	if !j.Method.Adapts() || len(a.AlsoTrain)+len(a.TrainTokens) > 0 || j.Data.ChatTemplate != "" || j.Train.Loss.Enabled() {
 		return ""
 	}
 	if a.Dropout == 0 && j.Train.Dropout == 0 {
