@@ -46,7 +46,9 @@ func (x *reading) example(line []byte) (Example, error) {
 	evaluated := x.useReference(row)
 	row = x.named(row, false)
 	if x.purpose != "" {
-		return x.forPurpose(row, system)
+		e, err := x.forPurpose(row, system)
+		e.Unused = append(e.Unused, notices...)
+		return e, err
 	}
 	if evaluated && row["answer"] == nil {
 		return Example{}, emptyCell(ReferenceColumn)

@@ -74,6 +74,8 @@ func TestTemplatesMakeExamplesOfColumns(t *testing.T) {
 		"saved and chosen": {Spec{Columns: Columns{"answer": "answer"}}, []string{"a.csv", saved}, "u:q a:wrong||modelAnswers"},
 		"saved, beside the file that is meant": {Spec{Columns: Columns{"answer": "answer"}}, []string{"a.csv", "question,answer\nq,a\n", "b.csv", saved},
 			`b.csv has a model's own answers in its column "answer"`},
+		"a verdict of people": {Spec{Purpose: Pairs}, []string{"a.jsonl", `{"prompt":[{"role":"user","content":"q"}],"chosen":[{"role":"assistant","content":"a"}],` +
+			`"rejected":[{"role":"assistant","content":"b"}],"chosen_model":"v2","votes":2,"judges":3,"held_out_row":"b.jsonl:1#00"}`}, "u:q a:a||heldOut"},
 		"a correction": {Spec{}, []string{"a.jsonl", string(WithOrigin([]byte(chat), "b.jsonl:1#00"))}, "u:q a:a||heldOut"},
 	} {
 		got := rowsRead(t, c.spec, c.files...)
