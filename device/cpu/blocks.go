@@ -141,7 +141,7 @@ func (d *Device) inBlocks(n int, f *filed, run func(lo, hi int, at operands)) {
 func (d *Device) freeBlocks() (chan *block, error) {
 	const bytes = 4*device.FileBlockElems + 2*device.FilePage
 	if d.blocks == nil {
-		a, err := d.allocate(device.FileBlocks*operandsMax*bytes, device.KindStaging)
+		a, err := d.allocate(device.FileBlocks*operandsMax*bytes, device.KindStaging, false)
 		if err != nil {
 			return nil, err
 		}

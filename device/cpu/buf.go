@@ -13,6 +13,7 @@ type allocation struct {
 	dev   *Device
 	mem   mapping
 	file  *file // where the memory lies, if it is on a disk
+	slab  *slab // of which it is a part, if any
 	kind  device.Kind
 	freed bool
 }
@@ -25,14 +26,15 @@ func (d *Device) Alloc(bytes int64, k device.Kind) (device.Buf, error) {
 	if bytes < 0 || bytes > 1<<46 {
 		return device.Buf{}, fmt.Errorf("cpu: %d bytes of %v memory is not a size", bytes, k)
 	}
-	a, err := d.allocate(bytes, k)
+	a, err := d.allocate(bytes, k, false)
 	if err != nil {
 		return device.Buf{}, err
 	}
 	return device.Whole(a), nil
 }
 
-func (d *Device) allocate(bytes int64, k device.Kind) (*allocation, error) {
+// allocate maps memory, or with inSlab takes it from a slab if it has the size for that.
+func (d *Device) allocate(bytes int64, k device.Kind, inSlab bool) (_ *allocation, err error) {
 	d.memory.Lock()
 	defer d.memory.Unlock()
 	used := d.used()
@@ -43,11 +45,15 @@ func (d *Device) allocate(bytes int64, k device.Kind) (*allocation, error) {
 		return nil, fmt.Errorf("cpu: %d bytes of %v memory asked for, %d of %d free: lower the micro-batch or the sequence length, or use more workers",
 			bytes, k, max(0, d.limit-used), d.limit)
 	}
-	m, err := mapMemory(bytes)
+	a := &allocation{dev: d, kind: k}
+	if inSlab && slabPartMin <= bytes && bytes < slabPartMax {
+		err = a.carve(bytes)
+	} else {
+		a.mem, err = mapMemory(bytes)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("cpu: %v memory, %d bytes in use: %w", k, used, err)
 	}
-	a := &allocation{dev: d, mem: m, kind: k}
 	d.live[a] = struct{}{}
 	d.allocated[k] += bytes
 	d.peak = max(d.peak, used+bytes)
@@ -92,6 +98,10 @@ func (d *Device) release(a *allocation) {
 }
 
 func (a *allocation) unmap() {
+	if a.slab != nil {
+		a.slab.free(a.mem.used)
+		return
+	}
 	a.mem.unmap()
 	if a.file != nil {
 		a.dev.shared.free(a.file)
@@ -162,7 +172,7 @@ func (d *Device) NewWeight(src device.Tensor, forms device.Forms) (device.Weight
 	if bytes == 0 {
 		bytes = d.products.PackedBytes(src.Rows, src.Cols, src.DT, forms)
 	}
-	a, err := d.allocate(bytes, device.KindWeights)
+	a, err := d.allocate(bytes, device.KindWeights, forms&device.FormDX == 0)
 	if err != nil {
 		return nil, err
 	}

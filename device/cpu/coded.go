@@ -81,8 +81,9 @@ func (d *Device) linear(y, x kernel.Matrix, w *kernel.Weight, bias, add kernel.M
 	}
 }
 
-// pieceBytes is about how much of a weight is in a piece, if few rows are multiplied.
-const pieceBytes = 1 << 16
+// pieceBytes is the most of a weight that is in a piece, unless one panel is more. A kernel prefetches what follows its panel,
+// which helps only within a piece.
+const pieceBytes = 1 << 18
 
 func (t *coded) multiply(x kernel.Matrix) {
 	if n := pieces(x.Rows, 4) * t.blocks; len(t.x) < n {
@@ -90,7 +91,7 @@ func (t *coded) multiply(x kernel.Matrix) {
 	}
 	t.rows.a = kernel.CodeRows{X: x.P, Dst: unsafe.Pointer(&t.x[0]), Cols: x.Cols, Ld: x.Ld}
 	t.rows.run(t.d.pool, t.d.kernels.CodeRows[x.DT], x.Rows, x.Cols)
-	t.step = max(1, pieceBytes/t.panelCodes/pieces(x.Rows, 4))
+	t.step = t.d.evenly(t.panels, max(1, pieceBytes/t.panelCodes/pieces(x.Rows, kernel.CodedRowsMax)))
 	t.d.pool.Run(pieces(t.panels, t.step), t)
 }
 

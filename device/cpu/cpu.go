@@ -51,6 +51,7 @@ type Device struct {
 
 	memory    sync.Mutex
 	limit     int64
+	slab      *slab // from which the next small weight comes
 	live      map[*allocation]struct{}
 	allocated [len(device.Info{}.Allocated)]int64
 	peak      int64

@@ -31,6 +31,9 @@ func (d dots) packLeft(dst, src unsafe.Pointer, ld, rows, k int, transposed bool
 	})
 }
 
+// fewRows is the most rows that are multiplied four at a time, and not in whole panels.
+const fewRows = 32
+
 func (d dots) multiply(m product) {
 	scale := d.size() / 2
 	for i, part := range d.products() {
@@ -43,7 +46,11 @@ func (d dots) multiply(m product) {
 		if i == len(d.products())-1 {
 			a.Out, a.OutStride = uint64(m.out), int64(m.outStride)
 		}
-		native.GemmDot(&a)
+		if m.rows <= fewRows && m.k > 0 {
+			native.GemmDotFew(&native.GemmDotFewArgs{Args: unsafe.Pointer(&a), Rows: int64(m.rows)})
+		} else {
+			native.GemmDot(&a)
+		}
 	}
 }
 

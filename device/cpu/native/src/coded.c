@@ -87,71 +87,146 @@ struct multiply_coded_vnni {
   const void *args;  // of MultiplyCoded
 };
 
-// Cells are pairs of a row and a part of the panel: a single row takes all parts together, four rows one after the other.
+// Cells are pairs of a row and a part of the panel.
 #define ROWS_1(M) M(0)
 #define ROWS_4(M) M(0) M(1) M(2) M(3)
 
 // The four codes at byte `at` of row i's block, in every lane.
 #define QUAD(i, at) (*(const int32_t *)(x->codes[i] + (at)))
 
-// With AVX2 a part is 8 columns. Pairs of products are summed in 16 bits, in which 2·127² fits, and with
-// four bits even 8·2·15·127.
-#define PARTS_1(M) M(0) M(1) M(2) M(3)
-#define PARTS_4(M) M(0)
-#define CELLS_1(M) M(0, 0) M(0, 1) M(0, 2) M(0, 3)
-#define CELLS_4(M) M(0, 0) M(1, 0) M(2, 0) M(3, 0)
-#define SUM(i, h) __m256 f##i##h = _mm256_setzero_ps();
-#define START(i, h) __m256i a##i##h = _mm256_setzero_si256();
-#define LOAD_W(h) \
-  const __m256i w##h = _mm256_load_si256((const __m256i *)(w + q * 128) + h), u##h = _mm256_abs_epi8(w##h);
-#define LOAD_X(i) const __m256i x##i = _mm256_set1_epi32(QUAD(i, q * 4));
-#define DOT(i, h)                                                                      \
-  a##i##h = _mm256_add_epi32(a##i##h, _mm256_madd_epi16(_mm256_maddubs_epi16(u##h, _mm256_sign_epi8(x##i, w##h)), ones));
-#define LOAD_HALVES(h)                                                                 \
-  const __m256i w##h = _mm256_load_si256((const __m256i *)(w + q * 128) + h);          \
-  const __m256i l##h = _mm256_and_si256(w##h, low), u##h = _mm256_and_si256(_mm256_srli_epi16(w##h, 4), low);
-#define LOAD_X2(i) const __m256i x##i = _mm256_set1_epi32(QUAD(i, q * 4)), y##i = _mm256_set1_epi32(QUAD(i, q * 4 + 16));
-#define DOT2(i, h)                                                                     \
-  a##i##h = _mm256_add_epi16(a##i##h, _mm256_add_epi16(_mm256_maddubs_epi16(l##h, x##i), _mm256_maddubs_epi16(u##h, y##i)));
-#define WIDEN(i, h) a##i##h = _mm256_madd_epi16(a##i##h, ones);
-#define LOAD_SCALE(h) const __m256 c##h = _mm256_cvtph_ps(_mm_loadu_si128((const __m128i *)scales + h));
-#define SCALE(i, h)                                                                    \
-  f##i##h = _mm256_add_ps(f##i##h, _mm256_mul_ps(_mm256_cvtepi32_ps(a##i##h), _mm256_mul_ps(c##h, _mm256_set1_ps(x->scale[i]))));
-#define LOAD_LEAST(h) const __m256 m##h = _mm256_cvtph_ps(_mm_loadu_si128((const __m128i *)(scales + 32) + h));
-#define LEAST(i, h) f##i##h = _mm256_add_ps(f##i##h, _mm256_mul_ps(m##h, _mm256_set1_ps(x->sum[i])));
-#define STORE(i, h) _mm256_store_ps(s + i * 32 + h * 8, f##i##h);
+// KEEP ends a sum here. Else gcc reorders the additions of an unrolled loop, and keeps their terms on the stack.
+#define KEEP(a) __asm__("" : "+v"(a));
 
-#define TILE(name, n)                                                                                      \
-  INLINE AVX2 void name(const struct multiply_coded *p, const struct coded_x *x, float *s, i64 part, int four) { \
-    const __m256i ones = _mm256_set1_epi16(1), low = _mm256_set1_epi8(15);                                 \
-    const char *w = (const char *)p->codes + part * 32;                                                    \
-    const uint16_t *scales = (const uint16_t *)p->scales + part * 8;                                       \
-    CELLS_##n(SUM)                                                                                         \
-    for (i64 b = 0; b < p->blocks; b++, x++) {                                                             \
-      CELLS_##n(START)                                                                                     \
-      if (four) {                                                                                          \
-        _Pragma("GCC unroll 4") for (int q = 0; q < 4; q++) { PARTS_##n(LOAD_HALVES) ROWS_##n(LOAD_X2) CELLS_##n(DOT2) } \
-        CELLS_##n(WIDEN)                                                                                   \
-      } else {                                                                                             \
-        _Pragma("GCC unroll 8") for (int q = 0; q < 8; q++) { PARTS_##n(LOAD_W) ROWS_##n(LOAD_X) CELLS_##n(DOT) } \
-      }                                                                                                    \
-      { PARTS_##n(LOAD_SCALE) CELLS_##n(SCALE) }                                                           \
-      if (four) { PARTS_##n(LOAD_LEAST) CELLS_##n(LEAST) }                                                 \
-      w += four ? 512 : 1024;                                                                              \
-      scales += four ? 64 : 32;                                                                            \
-    }                                                                                                      \
-    CELLS_##n(STORE)                                                                                       \
+// A panel is read from memory once, by its first rows. So all rows ask for their share of what comes later: a single row
+// for what is a few blocks ahead, several for the next panel. A single row asks for every fourth line and leaves the others to
+// the processor, which was faster than all or none.
+struct ahead {
+  i64 from, to, step;  // in bytes from a block
+};
+
+INLINE AVX2 struct ahead ahead_of(const struct multiply_coded *p, i64 row, int four) {
+  const i64 lines = four ? 8 : 16, groups = (p->rows + 3) / 4, each = (lines + groups - 1) / groups;
+  if (groups == 1) return (struct ahead){8192, 8192 + lines * 64, 256};
+  const i64 from = (p->blocks * lines + row / 4 * each) * 64;
+  return (struct ahead){from, from + each * 64, 64};
+}
+
+INLINE AVX2 void fetch_ahead(const char *w, const uint16_t *scales, struct ahead a) {
+  for (i64 i = a.from; i < a.to; i += a.step) _mm_prefetch(w + i, _MM_HINT_T1);
+  _mm_prefetch((const char *)scales + 1024, _MM_HINT_T1);
+}
+
+// With AVX2 a part is 8 columns. A single row takes all four parts together, four rows two at a time.
+#define PARTS_1(M) M(0) M(1) M(2) M(3)
+#define PARTS_4(M) M(0) M(1)
+#define CELLS_1(M) M(0, 0) M(0, 1) M(0, 2) M(0, 3)
+#define CELLS_4(M) M(0, 0) M(0, 1) M(1, 0) M(1, 1) M(2, 0) M(2, 1) M(3, 0) M(3, 1)
+#define START(i, h) __m256i a##i##h = _mm256_setzero_si256();
+#define CODES(h) _mm256_load_si256((const __m256i *)(w + q * 128) + h)
+
+// Eight bits, a single row: pairs of products are summed in 16 bits, in which 2·127² fits.
+#define DOT(i, h)                                                                                                   \
+  {                                                                                                                 \
+    const __m256i c = CODES(h), pairs = _mm256_maddubs_epi16(_mm256_abs_epi8(c), _mm256_sign_epi8(quad, c));        \
+    a##i##h = _mm256_add_epi32(a##i##h, _mm256_madd_epi16(pairs, _mm256_set1_epi16(1)));                            \
+    KEEP(a##i##h)                                                                                                   \
   }
-TILE(one_row, 1)
-TILE(four_rows, 4)
+
+// Eight bits, four rows: the even and the odd codes become words once for all rows, those of the weight times 256. Then 32
+// products take two operations of the multipliers' ports, where DOT takes three.
+#define EVEN(h) const __m256i w##h = _mm256_slli_epi16(CODES(h), 8);
+#define ODD(h) const __m256i w##h = _mm256_and_si256(CODES(h), _mm256_set1_epi16((short)0xff00));
+#define WORD_DOT(i, h)                                                                                  \
+  a##i##h = _mm256_add_epi32(a##i##h, _mm256_madd_epi16(w##h, _mm256_set1_epi32(words[2 * i + odd][q]))); \
+  KEEP(a##i##h)
+#define DIVIDE(i, h) a##i##h = _mm256_srai_epi32(a##i##h, 8);
+
+// Four bits: even 8·2·15·127 fits 16 bits.
+#define LOWER(h) const __m256i w##h = _mm256_and_si256(CODES(h), _mm256_set1_epi8(15));
+#define UPPER(h) const __m256i w##h = _mm256_and_si256(_mm256_srli_epi16(CODES(h), 4), _mm256_set1_epi8(15));
+#define NIBBLE_DOT(i, h)                                                                                      \
+  a##i##h = _mm256_add_epi16(a##i##h, _mm256_maddubs_epi16(w##h, _mm256_set1_epi32(QUAD(i, q * 4 + upper)))); \
+  KEEP(a##i##h)
+#define WIDEN(i, h) a##i##h = _mm256_madd_epi16(a##i##h, _mm256_set1_epi16(1));
+#define NIBBLES(n)                                                       \
+  _Pragma("GCC unroll 4") for (int q = 0; q < 4; q++) {                  \
+    { enum { upper = 0 }; PARTS_##n(LOWER) CELLS_##n(NIBBLE_DOT) }       \
+    { enum { upper = 16 }; PARTS_##n(UPPER) CELLS_##n(NIBBLE_DOT) }      \
+  }                                                                      \
+  CELLS_##n(WIDEN)
+
+// A block is added to the sums in memory, since the registers are taken.
+#define LOAD_SCALE(h)                                                                    \
+  const __m256 c##h = _mm256_cvtph_ps(_mm_loadu_si128((const __m128i *)scales + h));     \
+  const __m256 m##h = four ? _mm256_cvtph_ps(_mm_loadu_si128((const __m128i *)(scales + 32) + h)) : c##h;
+#define SCALE(i, h)                                                                                                 \
+  {                                                                                                                 \
+    __m256 f = _mm256_mul_ps(_mm256_cvtepi32_ps(a##i##h), _mm256_mul_ps(c##h, _mm256_set1_ps(x->scale[i])));        \
+    f = _mm256_add_ps(_mm256_load_ps(s + i * 32 + h * 8), f);                                                       \
+    if (four) f = _mm256_add_ps(f, _mm256_mul_ps(m##h, _mm256_set1_ps(x->sum[i])));                                 \
+    _mm256_store_ps(s + i * 32 + h * 8, f);                                                                         \
+  }
+
+// one_row adds a block to the sums of a row.
+INLINE AVX2 void one_row(const char *w, const uint16_t *scales, const struct coded_x *x, float *s, int four) {
+  CELLS_1(START)
+  if (four) {
+    NIBBLES(1)
+  } else {
+#pragma GCC unroll 8
+    for (int q = 0; q < 8; q++) {
+      const __m256i quad = _mm256_set1_epi32(QUAD(0, q * 4));
+      CELLS_1(DOT)
+    }
+  }
+  PARTS_1(LOAD_SCALE)
+  CELLS_1(SCALE)
+}
+
+// four_rows adds a block to the sums of four rows.
+INLINE AVX2 void four_rows(const char *w, const uint16_t *scales, const struct coded_x *x, float *s, int four) {
+  int32_t words[8][8] __attribute__((aligned(32)));  // of each row, the even codes and the odd ones
+#pragma GCC unroll 4
+  for (int i = 0; i < 4; i++) {
+    if (four) continue;
+    const __m256i codes = _mm256_loadu_si256((const __m256i *)x->codes[i]);
+    _mm256_store_si256((__m256i *)words[2 * i], _mm256_srai_epi16(_mm256_slli_epi16(codes, 8), 8));
+    _mm256_store_si256((__m256i *)words[2 * i + 1], _mm256_srai_epi16(codes, 8));
+  }
+#pragma GCC unroll 1
+  for (int half = 0; half < 2; half++, w += 64, scales += 16, s += 16) {
+    __asm__ volatile("" : : "r"(words) : "memory");  // x is broadcast from memory, and anew for each half
+    CELLS_4(START)
+    if (four) {
+      NIBBLES(4)
+    } else {
+#pragma GCC unroll 8
+      for (int q = 0; q < 8; q++) {
+        { enum { odd = 0 }; PARTS_4(EVEN) CELLS_4(WORD_DOT) }
+        { enum { odd = 1 }; PARTS_4(ODD) CELLS_4(WORD_DOT) }
+      }
+      CELLS_4(DIVIDE)
+    }
+    PARTS_4(LOAD_SCALE)
+    CELLS_4(SCALE)
+  }
+}
 
 INLINE AVX2 void multiply(const struct multiply_coded *p, int four) {
   const struct coded_x *x = p->x;
-  for (i64 r = 0; r < p->rows; r += 4, x += p->blocks) {
-    if (p->rows - r == 1)
-      one_row(p, x, p->s + r * 32, 0, four);
-    else
-      for (i64 part = 0; part < 4; part++) four_rows(p, x, p->s + r * 32 + part * 8, part, four);
+  for (i64 r = 0; r < p->rows; r += 4) {
+    const struct ahead ahead = ahead_of(p, r, four);
+    const char *w = p->codes;
+    const uint16_t *scales = p->scales;
+    float *s = p->s + r * 32;
+    for (int i = 0; i < 4 * 32; i += 8) _mm256_store_ps(s + i, _mm256_setzero_ps());
+    for (i64 b = 0; b < p->blocks; b++, x++, w += four ? 512 : 1024, scales += four ? 64 : 32) {
+      fetch_ahead(w, scales, ahead);
+      if (p->rows - r == 1)
+        one_row(w, scales, x, s, four);
+      else
+        four_rows(w, scales, x, s, four);
+    }
   }
 }
 
@@ -193,12 +268,15 @@ KERNEL(AVX2, multiply_coded) {
 #define V_STORE(i, h) _mm512_store_ps(s + i * 32 + h * 16, f##i##h);
 
 #define V_TILE(name, n)                                                                                    \
-  INLINE VNNI void name(const struct multiply_coded *p, const struct coded_x *x, float *s, int four) {     \
+  INLINE VNNI void name(const struct multiply_coded *p, const struct coded_x *x, i64 row, int four) {     \
+    const struct ahead ahead = ahead_of(p, row, four);                                                     \
+    float *s = p->s + row * 32;                                                                            \
     const __m512i sign = _mm512_set1_epi8(-128), low = _mm512_set1_epi8(15);                               \
     const char *w = p->codes;                                                                              \
     const uint16_t *scales = p->scales;                                                                    \
     CELLS_##n(V_SUM)                                                                                       \
     for (i64 b = 0; b < p->blocks; b++, x++) {                                                             \
+      fetch_ahead(w, scales, ahead);                                                                       \
       CELLS_##n(V_START)                                                                                   \
       if (four) {                                                                                          \
         _Pragma("GCC unroll 4") for (int q = 0; q < 4; q++) { PARTS_##n(V_LOAD_HALVES) ROWS_##n(V_LOAD_X2) CELLS_##n(V_DOT2) } \
@@ -219,9 +297,9 @@ INLINE VNNI void v_multiply(const struct multiply_coded *p, int four) {
   const struct coded_x *x = p->x;
   for (i64 r = 0; r < p->rows; r += 4, x += p->blocks) {
     if (p->rows - r == 1)
-      v_one_row(p, x, p->s + r * 32, four);
+      v_one_row(p, x, r, four);
     else
-      v_four_rows(p, x, p->s + r * 32, four);
+      v_four_rows(p, x, r, four);
   }
 }
 

@@ -74,6 +74,42 @@ KERNEL(AVX512BF16, gemm_dot) {
   }
 }
 
+// GemmDotFew is GemmDot for the few rows of generation, whose products wait for the weight to come from memory. It leaves out
+// the rows that fill the last panel, and prefetches a little in every step.
+struct gemm_dot_few {
+  const void *args;  // of GemmDot
+  int64_t rows;
+};
+
+// few_rows multiplies one or four rows from the given one on, and prefetches so many lines from next on in each step.
+AVX512BF16 INLINE void few_rows(const struct gemm_dot *p, int64_t row, int rows, const char *next, int64_t lines) {
+  const char *a = (const char *)p->a + row / MR * p->steps * p->a_step + row % MR * 4, *b = p->b;
+  float *s = p->s + row * NR;
+#define FEW(X) X(0) if (rows > 1) { X(1) X(2) X(3) }
+  ZERO(0) ZERO(1) ZERO(2) ZERO(3)
+  for (int64_t k = p->steps; k > 0; k--, a += p->a_step - 16 * MR * 4, b += p->b_step - 16 * 64, next += 64 * lines) {
+    for (int j = 0; j < 16; j++, a += MR * 4, b += 64) {
+      for (int64_t i = j; i < lines; i += 16) _mm_prefetch(next + 64 * i, _MM_HINT_T1);
+      const __m512bh b0 = (__m512bh)_mm512_load_si512(b), b1 = (__m512bh)_mm512_load_si512(b + STEP_BYTES / 2);
+      FEW(PAIR)
+    }
+  }
+  if (p->acc) { FEW(ADD) }
+  FEW(STORE)
+}
+
+KERNEL(AVX512BF16, gemm_dot_few) {
+  const struct gemm_dot *args = p->args;
+  const int64_t all = (p->rows + 3) / 4 * args->steps, lines = (args->next_bytes / 64 + all - 1) / all;
+  const char *next = (const char *)args->next;
+  for (int64_t row = 0; row < p->rows; row += 4, next += 64 * lines * args->steps) {
+    if (p->rows - row == 1)
+      few_rows(args, row, 1, next, lines);
+    else
+      few_rows(args, row, 4, next, lines);
+  }
+}
+
 // DotPackLeft packs the left operand of GemmDot.
 struct dot_pack_left {
   const void *src;  // bf16, or f32 of which a half is packed

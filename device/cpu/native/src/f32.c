@@ -74,7 +74,9 @@ AVX512 INLINE void few(const struct gemm_f32 *p) {
   const float *a = p->a, *b = p->b;
   __m512 c[8];
   for (int i = 0; i < 8; i++) c[i] = _mm512_setzero_ps();
+  struct fetch next = fetch_in(p, p->k / 4);
   for (int64_t kk = p->k; kk > 0; kk--, a += MR, b += NR) {
+    if (kk % 4 == 0) fetch_some(&next);
     const __m512 b0 = _mm512_load_ps(b), b1 = _mm512_load_ps(b + 16);
     for (int i = 0; i < 4; i++) {
       const __m512 t = _mm512_set1_ps(a[i]);

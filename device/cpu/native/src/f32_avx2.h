@@ -40,7 +40,9 @@ AVX2 INLINE void few(const struct gemm_f32 *p, const int rows) {
   const float *a = p->a, *b = p->b;
   __m256 c[12];
   for (int i = 0; i < 4 * rows; i++) c[i] = _mm256_setzero_ps();
+  struct fetch next = fetch_in(p, p->k / 4);
   for (int64_t k = p->k; k > 0; k--, a += BR, b += NR) {
+    if (k % 4 == 0) fetch_some(&next);
 #pragma GCC unroll 12
     for (int i = 0; i < 4 * rows; i++) c[i] = _mm256_fmadd_ps(_mm256_broadcast_ss(a + i / 4), _mm256_load_ps(b + i % 4 * 8), c[i]);
   }
