@@ -2,6 +2,7 @@ package model
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 
 	"github.com/skein-ml/skein/device"
@@ -155,6 +156,14 @@ func (d *Decoder) Aligned(n int) int { return n - n%device.PageRows }
 // Exact tells whether a decoded token has the bits of a prefilled one, in its logits and in the cache. Earlier revisions of
 // kernels decode in another order, and so does linear attention, which prefills in chunks.
 func (d *Decoder) Exact() bool { return !d.m.dev.Info().InexactDecode && d.m.cfg.Linear.KeyHeads == 0 }
+
+// Threads is how many of the host's threads may work on logits between two passes: those of the device if they are the host's.
+func (d *Decoder) Threads() int {
+	if _, ok := d.m.dev.(device.HostAddressable); ok {
+		return max(1, d.m.dev.Info().Threads)
+	}
+	return runtime.GOMAXPROCS(0)
+}
 
 // through runs the loaded rows through the model, and returns the normed result of each. The loaded documents continue the
 // caches of list, which get their keys and values.

@@ -45,9 +45,8 @@ type Engine struct {
 	m       Model
 	config  Config
 	decoder *model.Decoder
-	exact   bool // see [model.Decoder.Exact]
-	sampler sampler
-	logits  []float32   // scratch of logits processors
+	exact   bool        // see [model.Decoder.Exact]
+	pickers []picker    // one for each thread
 	running []*Sequence // in the order of their arrival; some may wait for pages
 
 	pool        *model.KVPool
@@ -81,7 +80,7 @@ func New(m Model, c Config) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Engine{m: m, config: c, decoder: d, exact: d.Exact(), pool: m.Transformer.NewKVPool(),
+	e := &Engine{m: m, config: c, decoder: d, exact: d.Exact(), pickers: make([]picker, min(c.Batch, d.Threads())), pool: m.Transformer.NewKVPool(),
 		wake: make(chan struct{}, 1), tasks: make(chan func()), closed: make(chan struct{})}
 	if err := e.sizePool(); err != nil {
 		d.Close()
@@ -292,33 +291,39 @@ func (e *Engine) decode() {
 			return s.Adapter == adapter
 		})
 		logits, err := e.decoderOf(adapter).Next(e.m.Stream, caches, ids, e.m.Hooks)
-		vocab := len(logits) / len(batch)
-		for i, s := range batch {
-			if err != nil {
+		if err != nil {
+			for _, s := range batch {
 				e.fail(s, err)
-			} else if e.share(s); s.tokens() == len(s.text) { // else it is catching up after a preemption
-				e.emitNext(s, logits[i*vocab:(i+1)*vocab])
+			}
+			continue
+		}
+		for i, t := range e.pickAll(batch, logits) {
+			if e.share(batch[i]); batch[i].caughtUp() {
+				e.emit(batch[i], t)
 			}
 		}
 	}
 }
 
-// emitNext samples the next token of a sequence and emits it.
-func (e *Engine) emitNext(s *Sequence, logits []float32) {
+// emitFirst ends a prefill with the next token of the answer.
+func (e *Engine) emitFirst(s *Sequence, logits []float32) {
 	if s.TokensMax == 0 {
 		e.finish(s, Token{Finish: FinishLength})
 		return
 	}
-	id, err := e.sampler.next(s.processor.apply(logits, &e.logits), &s.Sampling, s.rng)
-	if err != nil {
-		e.fail(s, err)
+	e.emit(s, e.pickers[0].pick(s, logits))
+}
+
+// emit adds a token that was picked to an answer.
+func (e *Engine) emit(s *Sequence, t Token) {
+	if t.Err != nil {
+		e.fail(s, t.Err)
 		return
 	}
-	s.processor.record(id)
-	s.text = append(s.text, id)
-	t := Token{ID: id, Logprobs: s.logprobs(logits, id)}
+	s.processor.record(t.ID)
+	s.text = append(s.text, t.ID)
 	switch {
-	case slices.Contains(s.Stop, id), s.Constraint.Over():
+	case slices.Contains(s.Stop, t.ID), s.Constraint.Over():
 		t.Finish = FinishStop
 	case len(s.text)-len(s.Prompt) == s.TokensMax || s.cache.Full():
 		t.Finish = FinishLength

@@ -18,7 +18,7 @@ import (
 // load makes a golden's model for sequences of so many tokens; 0: the golden's own.
 func load(t *testing.T, name string, dt device.DType, seqLen int) Model {
 	t.Helper()
-	dev, err := cpu.New(cpu.Options{Threads: 1})
+	dev, err := cpu.New(cpu.Options{Threads: 2})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func load(t *testing.T, name string, dt device.DType, seqLen int) Model {
 	return Model{Transformer: m, Stream: s, Hooks: eval.Resident{}, SeqLen: g.SeqLen}
 }
 
-func newEngine(t *testing.T, m Model, c Config) *Engine {
+func newEngine(t testing.TB, m Model, c Config) *Engine {
 	t.Helper()
 	e, err := New(m, c)
 	if err != nil {

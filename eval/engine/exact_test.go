@@ -17,14 +17,14 @@ import (
 	"github.com/skein-ml/skein/model/modeltest"
 )
 
-func check(t *testing.T, err error) {
+func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func open(t *testing.T, o cpu.Options) *cpu.Device {
+func open(t testing.TB, o cpu.Options) *cpu.Device {
 	t.Helper()
 	dev, err := cpu.New(o)
 	check(t, err)
@@ -41,7 +41,7 @@ func (drawn) ReadRange(name string, off int64, dst []float32) error {
 }
 
 // build loads a model, with a random adapter if the options have one.
-func build(t *testing.T, dev device.Device, w config.Weights, o model.Options) Model {
+func build(t testing.TB, dev device.Device, w config.Weights, o model.Options) Model {
 	t.Helper()
 	s := dev.Stream(device.StreamCompute)
 	m, err := model.New(dev, w.Config(), o)
@@ -117,15 +117,21 @@ func TestATextHasTheSameProbabilitiesWrittenAndScored(t *testing.T) {
 	}
 }
 
-// Two small layers round a difference in attention away in BF16. Thirty large ones do not.
-func TestSmolLM2HasTheSameProbabilitiesWrittenAndScored(t *testing.T) {
-	short.Skip(t)
+// smolLM2 opens the real model.
+func smolLM2(t testing.TB) config.Weights {
 	w, err := gguf.Open("../../.cache/testdata/smollm2/SmolLM2-135M-Instruct.Q4_1.gguf")
 	if errors.Is(err, fs.ErrNotExist) {
 		t.Skip("SKIPPED: run make fetch")
 	}
 	check(t, err)
-	defer w.Close()
+	t.Cleanup(func() { w.Close() })
+	return w
+}
+
+// Two small layers round a difference in attention away in BF16. Thirty large ones do not.
+func TestSmolLM2HasTheSameProbabilitiesWrittenAndScored(t *testing.T) {
+	short.Skip(t)
+	w := smolLM2(t)
 	dev, o := open(t, cpu.Options{}), model.Options{DType: device.BF16, SeqLen: 160, Sequences: 1}
 	trainer := build(t, dev, w, o)
 	o.ForwardOnly = true

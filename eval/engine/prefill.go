@@ -113,7 +113,7 @@ func (e *Engine) extend(s *Sequence, n int) error {
 		return err
 	}
 	if e.share(s); last != nil {
-		e.emitNext(s, last)
+		e.emitFirst(s, last)
 	}
 	return nil
 }

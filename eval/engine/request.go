@@ -75,6 +75,9 @@ func (s *Sequence) canceled() bool { return s.Context.Err() != nil }
 
 func (s *Sequence) prefilling() bool { return s.cache == nil || s.tokens() < s.prefillEnd }
 
+// caughtUp tells whether the cache has the whole text, so that the last logits are those of a new token.
+func (s *Sequence) caughtUp() bool { return s.tokens() == len(s.text) }
+
 func (s *Sequence) echoing() bool { return s.Echo && s.echoed < len(s.Prompt) }
 
 // echo emits the next token of the prompt. Its first one has no logits.

@@ -25,7 +25,7 @@ type Sampling struct {
 	Constraint  *grammar.Answer // masks the tokens that may follow; it belongs to one answer; nil: all may
 }
 
-// sampler chooses tokens from logits. It holds scratch only, so one serves all sequences.
+// sampler chooses tokens from logits. It holds scratch only, so one serves many sequences.
 type sampler struct {
 	histogram histogram
 	ranks     []candidate
@@ -59,12 +59,13 @@ func (p *sampler) next(logits []float32, o *Sampling, rng *rand.Rand) (int32, er
 func (p *sampler) choose(logits []float32, o *Sampling, rng *rand.Rand) (int32, error) {
 	best, top := 0, logits[0]
 	for i, x := range logits {
+		if x <= top {
+			continue
+		}
 		if x != x {
 			return 0, fmt.Errorf("the model's logit of id %d is not a number: its weights are damaged", i)
 		}
-		if x > top {
-			best, top = i, x
-		}
+		best, top = i, x
 	}
 	if o.Temperature <= 0 || math.IsInf(float64(top), 0) {
 		return int32(best), nil
