@@ -280,11 +280,12 @@ bench-quick: build ## our side of the benchmarks alone, on little data, to see t
 	@go run ./cmd/scalebench -workers 32 -steady 200ms
 
 WEIGHTS ?= q8
+PATHS ?= auto
 LLAMA := .cache/llama/bin/python
 .PHONY: bench-answers
-bench-answers: build fetch ## answers beside llama.cpp with the weights of one file; WEIGHTS=q4, and SKEIN_CPU_PATH=avx2 for the instructions that its package uses
-	@test -x $(LLAMA) || { python3 -m venv $(dir $(LLAMA)).. && $(LLAMA) -m pip install -q --only-binary=:all: xllamacpp; }
-	@$(LLAMA) scripts/oracle/answers_bench.py bin/skein .cache/testdata/smollm2/*.gguf --weights $(WEIGHTS) 2>.cache/llama/log
+bench-answers: build fetch ## answers beside llama.cpp at temperatures 0 and 1; WEIGHTS=q4 or bf16, PATHS=auto,avx2 for several kernels
+	@test -x $(LLAMA) || { python3 -m venv $(dir $(LLAMA)).. && $(LLAMA) -m pip install -q --only-binary=:all: xllamacpp==2026.10.11549; }
+	@$(LLAMA) scripts/oracle/answers_bench.py bin/skein .cache/testdata/smollm2/*.gguf --weights $(WEIGHTS) --paths $(PATHS) 2>.cache/llama/log
 
 .PHONY: bench-recovery
 bench-recovery: oracle ## goodput with a worker killed each minute, beside torchrun; MINUTES=10 a line, STEPS="1 11" seconds, OURS=only
