@@ -74,12 +74,7 @@ from the workers' shared storage.`,
 			}
 			cfg.file = job.file
 			if cfg.Job.Sweep != nil {
-				if c.Flags().Changed("priority") {
-					if cfg.Job.Sweep, err = cfg.Job.Sweep.With(fmt.Sprint("cluster.priority=", priority)); err != nil {
-						return err
-					}
-				}
-				return submitSweep(c.Context(), std, cfg)
+				return submitSweep(c.Context(), std, cfg, priority, c.Flags().Changed("priority"))
 			}
 			jobs := cfg.Job.Each() // of several adapters, each is a job of its own
 			for _, one := range jobs {

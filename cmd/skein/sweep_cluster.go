@@ -17,9 +17,14 @@ import (
 	"github.com/skein-ml/skein/sweep"
 )
 
-// submitSweep is skein submit for a job file with a sweep.
-func submitSweep(ctx context.Context, std streams, cfg submitConfig) error {
+// submitSweep is skein submit for a job file with a sweep. A priority that is given is that of all its trials.
+func submitSweep(ctx context.Context, std streams, cfg submitConfig, priority int, given bool) (err error) {
 	lifeline(std, cfg.until)
+	if given {
+		if cfg.Job.Sweep, err = cfg.Job.Sweep.With(fmt.Sprint("cluster.priority=", priority)); err != nil {
+			return err
+		}
+	}
 	if cfg.cluster.kube.on {
 		return usageError{errors.New("--kube: a FineTuneJob is one job, and this is a sweep; submit it to the coordinators with --coordinator, through `skein port-forward`")}
 	}
