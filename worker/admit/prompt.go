@@ -30,6 +30,9 @@ func (a *ResolvedJob) addPrompt(job *jobspec.Job) error {
 		return fmt.Errorf("method: %w", err)
 	}
 	if job.Method == jobspec.MethodPrefix {
+		if err := a.Base.Config().CheckPrefix(); err != nil {
+			return fmt.Errorf("method: %w", err)
+		}
 		a.Base.Model = adapter.NewPrefix(a.Base.Model, PromptOf(job), job.Train.Seed)
 	} else {
 		a.Base.Model = adapter.NewPrompt(a.Base.Model, PromptOf(job), job.Train.Seed)
