@@ -3,7 +3,7 @@ version: "2"
 
 run:
   timeout: 10m
-  build-tags: [invariants, tinygo] # as the Makefile builds
+  build-tags: [invariants, tinygo, grpcnotrace] # as the Makefile builds
 
 linters:
   default: none

@@ -8,7 +8,8 @@ VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unkn
 LDFLAGS := -s -w -X main.version=$(VERSION)
 # With this tag Arrow takes the standard library's JSON. Its own, which Skein never calls, is an eighth of all that
 # a first build compiles.
-TAGS := tinygo
+# With grpcnotrace gRPC leaves out its debug pages. They use text/template, with which the linker keeps every exported method.
+TAGS := tinygo,grpcnotrace
 GOLANGCI := .cache/bin/golangci-lint
 ORACLE := .cache/oracle/bin/python
 

@@ -6,10 +6,8 @@ package report
 import (
 	"bytes"
 	"cmp"
-	_ "embed"
 	"encoding/json"
 	"fmt"
-	"html/template"
 	"io"
 	"slices"
 	"strconv"
@@ -42,15 +40,10 @@ type Link struct {
 	Weights string // hash
 }
 
-//go:embed page.html
-var source string
-
-var page = template.Must(template.New("report").Parse(source))
-
 // Write writes the file.
 func (r *Report) Write(w io.Writer) error {
 	var out bytes.Buffer
-	if err := page.Execute(&out, r.view()); err != nil {
+	if err := r.view().page().Render(&out); err != nil {
 		return err
 	}
 	_, err := w.Write(out.Bytes())

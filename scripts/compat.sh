@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 readonly OLDER=(b903877 84b03578)
 # The flags of make build and make test, so that libraries are not compiled again.
 export CGO_ENABLED=0
-readonly TEST=(go test -tags "invariants,tinygo" -vet=off -count=1)
+readonly TEST=(go test -tags "invariants,tinygo,grpcnotrace" -vet=off -count=1)
 
 short=()
 [ "${1:-}" != short ] || short=(-short)

@@ -14,7 +14,7 @@ cd "$(dirname "$0")/.."
 export CGO_ENABLED=0
 VET=$(go env GOTOOLDIR)/vet # for scripts/vet.sh
 export VET
-readonly TAGS=invariants,tinygo # as make test
+readonly TAGS=invariants,tinygo,grpcnotrace # as make test
 SHORT=${1:-}
 [[ $SHORT == "" || $SHORT == short ]] || {
 	echo "cross: unknown argument ${SHORT@Q}; there is short" >&2

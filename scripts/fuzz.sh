@@ -11,7 +11,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 inputs=${1:-20000x}
 [[ $inputs =~ ^[0-9]+x$ ]] || { echo "fuzz: say how many inputs, as 20000x; not \"$inputs\"" >&2; exit 2; }
-readonly TAGS=invariants,tinygo # as make test
+readonly TAGS=invariants,tinygo,grpcnotrace # as make test
 count=0
 mkdir -p .cache
 while read -r dir; do

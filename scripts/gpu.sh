@@ -38,7 +38,7 @@ build() {
 }
 
 export CGO_ENABLED=0
-tags=${TAGS:-tinygo},cuda
+tags=${TAGS:-tinygo,grpcnotrace},cuda
 case ${1:-} in
 build) build ;;
 check | speed)

@@ -50,7 +50,7 @@ mkdir -p "$OUT" "$work/out"
 # program builds with the tags of the Makefile. Go's own stamp of the commit differs between clones and worktrees.
 program() { # NAME OS ARCH OUT
 	local stamp=github.com/skein-ml/skein/internal/buildinfo tags=
-	[ "$1" != skein ] || tags=tinygo
+	[ "$1" != skein ] || tags=tinygo,grpcnotrace
 	echo "building $1 for $2/$3" >&2
 	GOOS=$2 GOARCH=$3 go build -trimpath -buildvcs=false -tags "$tags" -o "$4" \
 		-ldflags "-s -w -X main.version=$VERSION -X $stamp.revision=$(git rev-parse HEAD) -X $stamp.commitTime=$moment" "./cmd/$1"

@@ -27,4 +27,4 @@ done
 shots=${1:-}
 if [ -n "$shots" ]; then mkdir -p "$shots" && shots=$(realpath "$shots"); fi
 SKEIN_BROWSER=$browser SKEIN_PAGE_MODULES=$(realpath "$modules") SKEIN_PAGE_SHOTS=$shots \
-  go test -v -tags invariants,tinygo -count=1 -timeout 10m -run 'InABrowser$' ./cmd/skein | grep -Ev '^(=== |PASS|ok )'
+  go test -v -tags invariants,tinygo,grpcnotrace -count=1 -timeout 10m -run 'InABrowser$' ./cmd/skein | grep -Ev '^(=== |PASS|ok )'

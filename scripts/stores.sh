@@ -10,7 +10,7 @@ set -euo pipefail
 
 cd "$(dirname "$0")/.."
 HOME_OF=$PWD/.cache/stores
-TAGS=${TAGS:-tinygo}
+TAGS=${TAGS:-tinygo,grpcnotrace}
 TEST=(go test -count=1 -tags "invariants,$TAGS" -vet=off)
 LOGS=$(mktemp -d)
 STARTED=()

@@ -92,7 +92,7 @@ func (r *run) summary(ctx context.Context) console.Done {
 				after = m.Loss
 			}
 		}
-		done.LossBefore, done.LossAfter = &before, &after
+		done.LossBefore, done.LossAfter, done.Rewarded = &before, &after, r.rollouts != nil && r.rollouts.Scorer != nil
 	}
 	done.Best, done.Doubt = r.best().Step, r.store.Doubt(exported)
 	if r.Spec.Job.KeepsBest() {

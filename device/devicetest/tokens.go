@@ -144,7 +144,7 @@ func weightedHeadCall(r *rig, s source, dt device.DType, sh headShape) (func(), 
 		nll.v[i], dw = loss.v[0], dw.plus(part)
 		copy(dx.row(i), own.v)
 	}
-	h := device.HeadLossArgs{X: r.in(dt, x), W: r.weight(dt, w, bothForms), Targets: r.ints(targets), Seq: sh.seq, Scale: scale, Cap: float32(sh.cap),
+	h := device.HeadLossArgs{X: r.in(dt, x), W: r.weight(dt, w, bothForms), Targets: r.ints(targets), Seq: sh.seq, Scale: scale, Cap: float32(sh.cap), Smooth: float32(sh.smooth),
 		Weights: r.in(device.F32, weights), Loss: r.in(device.F64, newMat(1, 1)), NLL: r.out(device.F32, 1, sh.rows),
 		DX: r.out(dt, sh.rows, sh.d), DW: r.in(device.F32, newMat(sh.vocab, sh.d))}
 	ws := r.workspace(device.OpHeadLoss, device.Shape{Rows: sh.rows, Seq: sh.seq, In: sh.d, Out: sh.vocab, DT: dt})

@@ -39,7 +39,8 @@ type Prepared struct {
 	ModelBytes   int64   `json:"modelBytes"`
 	Examples     int64   `json:"examples"`
 	Sequences    int64   `json:"sequences"`
-	Padding      float64 `json:"padding"` // share of padding among the tokens
+	Padding      float64 `json:"padding"`           // share of padding among the tokens
+	Prompts      bool    `json:"prompts,omitempty"` // the sequences are prompts, whose answers the model samples
 	NumericClass string  `json:"numericClass"`
 	DataHash     string  `json:"dataHash"`
 }
@@ -53,8 +54,11 @@ func (e Prepared) Line() string {
 	if e.Trained > 0 {
 		trained = fmt.Sprintf(", %.2fM trained", float64(e.Trained)/1e6)
 	}
-	return fmt.Sprintf("model %.1fM parameters%s, %s, %s · data %s examples → %s sequences, %.1f %% padding · bits: %s",
-		float64(e.Parameters)/1e6, trained, e.Architecture, Bytes(e.ModelBytes), Count(e.Examples), Count(e.Sequences), 100*e.Padding, e.NumericClass)
+	data := fmt.Sprintf("%s examples → %s sequences, %.1f %% padding", Count(e.Examples), Count(e.Sequences), 100*e.Padding)
+	if e.Prompts {
+		data = Count(e.Sequences) + " prompts"
+	}
+	return fmt.Sprintf("model %.1fM parameters%s, %s, %s · data %s · bits: %s", float64(e.Parameters)/1e6, trained, e.Architecture, Bytes(e.ModelBytes), data, e.NumericClass)
 }
 
 // Started says that training begins, or continues from a checkpoint.
@@ -408,7 +412,8 @@ type Done struct {
 	Seconds      float64  `json:"seconds"`
 	LossBefore   *float64 `json:"lossBefore,omitempty"` // loss on held-out data; nil: none was measured
 	LossAfter    *float64 `json:"lossAfter,omitempty"`
-	Best         int64    `json:"best,omitempty"` // the step that was best on held-out data; 0: none was measured
+	Rewarded     bool     `json:"rewarded,omitempty"` // the losses are negative rewards
+	Best         int64    `json:"best,omitempty"`     // the step that was best on held-out data; 0: none was measured
 	WeightsHash  string   `json:"weightsHash"`
 	Exported     string   `json:"exported,omitempty"`
 	ExportedStep int64    `json:"exportedStep,omitempty"` // of a job that exports its best step
@@ -432,7 +437,9 @@ func (e Done) Line() string {
 	if e.Stopped != "" {
 		parts = append(parts, e.Stopped)
 	}
-	if e.LossBefore != nil && e.LossAfter != nil {
+	if e.LossBefore != nil && e.LossAfter != nil && e.Rewarded {
+		parts = append(parts, fmt.Sprintf("held-out reward %.3f → %.3f", 0-*e.LossBefore, 0-*e.LossAfter))
+	} else if e.LossBefore != nil && e.LossAfter != nil {
 		parts = append(parts, fmt.Sprintf("val %.3f → %.3f", *e.LossBefore, *e.LossAfter))
 	}
 	parts = append(parts, "weights "+Short(e.WeightsHash))

@@ -17,7 +17,7 @@ var heavy = map[string]string{
 }
 
 func TestTheProgramLinksNoHeavyLibrary(t *testing.T) {
-	cmd := exec.Command("go", "list", "-deps", "-tags", "tinygo", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", "./cmd/skein")
+	cmd := exec.Command("go", "list", "-deps", "-tags", "tinygo,grpcnotrace", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", "./cmd/skein")
 	cmd.Dir, cmd.Stderr = root, os.Stderr
 	out, err := cmd.Output()
 	if err != nil {

@@ -167,7 +167,7 @@ func (c *conversion) factorySet(name, dir string, s factorySet) rows {
 		r.paths, r.local = []string{named}, false
 	}
 	if s.Ranking || s.Columns["kto_tag"] != "" {
-		c.refuse("dataset", "holds preferences in "+name+", and Skein learns from examples alone")
+		c.refuse("dataset", "holds preferences in "+name+", and such recipes are not converted; docs/PREFERENCES.md says how to write train.loss")
 	}
 	chat := s.Formatting == "sharegpt" || s.Formatting == "openai"
 	for theirs, column := range s.Columns {

@@ -49,7 +49,7 @@ func script(text string, o Options) (w *written, found bool, err error) {
 var rewarded = regexp.MustCompile(`^(.*/)?(dpo|online_dpo|kto|grpo|orpo|ppo|rloo|cpo|gkd|nash_md|xpo|bco|reward|reward_modeling|distillation)(\.py)?$`)
 
 // rewards is the error for such recipes.
-const rewards = "learns from preferences or rewards, and Skein learns from examples alone"
+const rewards = "learns from preferences or rewards, and such recipes are not converted; docs/PREFERENCES.md says how to write train.loss"
 
 // trains tells whether a command trains: by the program's name, or by options that only a trainer has.
 func (c command) trains() bool {

@@ -194,7 +194,7 @@ func (a *ResolvedJob) Prepared() console.Prepared {
 	}
 	return console.Prepared{
 		Parameters: all, Trained: trained, Architecture: a.Config.Model.Family, ModelBytes: all * size,
-		Examples: r.Examples, Sequences: r.Packs, Padding: r.PaddingShare(),
+		Examples: r.Examples, Sequences: r.Packs, Padding: r.PaddingShare(), Prompts: a.Tasks != nil,
 		NumericClass: a.Spec.Job.Train.NumericClass, DataHash: a.Spec.DataHash,
 	}
 }
