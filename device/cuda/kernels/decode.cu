@@ -24,7 +24,11 @@ template <class T> struct Paged {
 
 // The keys (0) or values (1) of a key head in the page that has a token.
 template <class T> DEVICE T *cached(const Paged<T> &all, const Piece &w, int token, int kvHead, int which) {
-  return all.pages[w.pages + token / PageRows] + (2 * kvHead + which) * PageRows * all.shape.dim;
+  T *page = all.pages[w.pages + token / PageRows];
+#ifdef __CUDA_ARCH__
+  __builtin_assume(__isGlobal(page)); // else an address that was read from memory is a generic one
+#endif
+  return page + (2 * kvHead + which) * PageRows * all.shape.dim;
 }
 
 // A block copies the new keys and values of one piece and key head to their page.
