@@ -97,8 +97,11 @@ func TestModelGradientsAreFiniteDifferences(t *testing.T) {
 	for _, normed := range []bool{false, true} {
 		t.Run(fmt.Sprint("routing ", normed), func(t *testing.T) {
 			logits, dShares := s.normal(3, 5), s.normal(1, 6)
-			f := func() float64 { _, to := routing(logits, 2, normed); return inner(to.shares, dShares) }
-			checkGradient(t, "dLogits", logits, routingGrad(dShares, logits, 2, normed), f)
+			f := func() float64 {
+				_, to := routing(logits, 2, router{Router: device.Router{Normed: normed}})
+				return inner(to.shares, dShares)
+			}
+			checkGradient(t, "dLogits", logits, routingGrad(dShares, logits, 2, router{Router: device.Router{Normed: normed}}), f)
 		})
 	}
 	for _, limit := range []float64{0, 1.5} {
