@@ -91,7 +91,7 @@ func (a Config) Modules(c config.Config) ([]Module, error) {
 			}
 			m := Module{Name: strings.TrimSuffix(t.Name, ".weight"), Layer: layer, Role: t.Role, In: t.Cols, Out: t.Rows, ByHead: t.ByHead}
 			names = append(names, m.Name)
-			if !a.targets(m, used) || len(a.Targets) == 0 && !usualTarget(c, m) || a.Layers != nil && !slices.Contains(a.Layers, layer) {
+			if !a.targets(m, used) || len(a.Targets) == 0 && (!usualTarget(c, m) || a.LostInPEFT(c, m)) || a.Layers != nil && !slices.Contains(a.Layers, layer) {
 				continue
 			}
 			if a.IA3 {
@@ -133,6 +133,15 @@ func usualTarget(c config.Config, m Module) bool {
 		return m.Role != config.Output
 	}
 	return true
+}
+
+// fusingFamilies are those in which peft takes every target of LoRA that ends in gate_proj, up_proj or down_proj for the routed
+// experts, and that have MLPs of these names too.
+var fusingFamilies = []string{"deepseek_v2", "deepseek_v3", "ernie4_5_moe", "glm4_moe", "glm4_moe_lite", "hunyuan_v1_moe"}
+
+// LostInPEFT tells whether peft would load the adapter without a module. Such a module is adapted only by name.
+func (a Config) LostInPEFT(c config.Config, m Module) bool {
+	return !a.IA3 && m.Role >= config.Inner && m.Role <= config.Down && slices.Contains(fusingFamilies, c.Family)
 }
 
 // targets tells whether a module has an adapter, and marks the names in the settings that fit it.

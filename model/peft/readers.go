@@ -16,7 +16,7 @@ import (
 // vLLMRanks are the values that vLLM's --max-lora-rank can have, the usual one first that is large enough for most.
 var vLLMRanks = []int{16, 32, 64, 128, 256, 320, 512}
 
-// Readers says in lines for the user which programs other than peft do not take an adapter as it was trained, and what to do.
+// Readers says in lines for the user which programs do not take an adapter as it was trained, and what to do.
 // There are none for an adapter that all of them take.
 func Readers(lora adapter.Config, c config.Config) (lines []string) {
 	modules, err := lora.Modules(c)
@@ -26,6 +26,8 @@ func Readers(lora adapter.Config, c config.Config) (lines []string) {
 	own, _ := lora.Own(c) // who trains the adapter reports the error
 	const merge = "; output.merged: true writes a whole model, which all of them take"
 	switch {
+	case slices.ContainsFunc(modules, func(m adapter.Module) bool { return lora.LostInPEFT(c, m) }):
+		return []string{"peft takes gate_proj, up_proj and down_proj of a " + c.Family + " model for its routed experts, and loads the adapter without those of MLPs and shared experts" + merge}
 	case lora.IA3:
 		return []string{"the adapter is for peft: vLLM, LoRAX and llama.cpp have no IA3" + merge}
 	case lora.DoRA:

@@ -11,6 +11,7 @@ import (
 	"github.com/skein-ml/skein/internal/vfs"
 	"github.com/skein-ml/skein/model/adapter"
 	"github.com/skein-ml/skein/model/config"
+	"github.com/skein-ml/skein/model/modeltest"
 )
 
 // folder is what other programs read of an adapter.
@@ -168,5 +169,18 @@ func TestModulesThatPeftLooksForAreThoseThatWereTrained(t *testing.T) {
 		if f := written(t, c, adapter.Config{Rank: 4, Alpha: 8, Also: adapter.Selection{also}}); !slices.Equal(f.Saved, want) {
 			t.Errorf("%s: modules_to_save is %v, want %v", also, f.Saved, want)
 		}
+	}
+}
+
+func TestMLPsThatPEFTWouldLeaveOutAreAdaptedOnlyByNameAndWithANote(t *testing.T) {
+	c, lora := modeltest.Load(t, "deepseek-v3").Config, adapter.Config{Rank: 2, Alpha: 2}
+	modules, err := lora.Modules(c)
+	want := []string{"kv_a_proj_with_mqa", "kv_b_proj", "o_proj", "q_a_proj", "q_b_proj"}
+	if got, lines := targets(c, modules), Readers(lora, c); err != nil || !slices.Equal(got, want) || len(lines) > 0 {
+		t.Errorf("adapted are %q, with the notes %q: %v", got, lines, err)
+	}
+	lora.Targets = []string{"shared_experts.down_proj"}
+	if lines := Readers(lora, c); len(lines) != 1 || !strings.Contains(lines[0], "routed experts") {
+		t.Errorf("notes %q", lines)
 	}
 }
