@@ -40,6 +40,7 @@ type adapterPool struct {
 
 type pooledAdapter struct {
 	*servedModel
+	dir      string
 	version  adapterVersion
 	users    int
 	lastUsed int64
@@ -83,11 +84,16 @@ func (p *adapterPool) folder(name string) string {
 	if dir == "" && p.dir != "" && filepath.IsLocal(name) && name[0] != '.' && !strings.ContainsAny(name, `/\`) {
 		dir = filepath.Join(p.dir, name)
 	}
-	if dir != "" && !versionOf(dir).exists() {
-		p.retire(name)
-		return ""
+	if dir == "" || versionOf(dir).exists() {
+		return dir
 	}
-	return dir
+	p.mu.Lock()
+	if a := p.byName[name]; a != nil && a.dir == dir { // else it is a job's, which has a folder elsewhere
+		p.retireAndUnlock(name)
+	} else {
+		p.mu.Unlock()
+	}
+	return ""
 }
 
 // add gives a name to the adapter in a folder.
@@ -237,7 +243,7 @@ func (p *adapterPool) load(ctx context.Context, name, dir string, v adapterVersi
 			return
 		}
 		m.over(p.base)
-		a := &pooledAdapter{servedModel: m, version: v}
+		a := &pooledAdapter{servedModel: m, dir: dir, version: v}
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.loaded[a], p.byName[name] = true, a

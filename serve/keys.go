@@ -46,15 +46,20 @@ func (k *apiKey) name() string {
 func (k *apiKey) restricted() bool { return k != nil && k.Models != nil }
 
 func (k *apiKey) allows(model string) bool {
-	return !k.restricted() || slices.ContainsFunc(k.Models, func(pattern string) bool {
-		prefix, star := strings.CutSuffix(pattern, "*")
-		return model == pattern || star && strings.HasPrefix(model, prefix)
-	})
+	return !k.restricted() || slices.ContainsFunc(k.Models, func(pattern string) bool { return matches(pattern, model) })
+}
+
+func matches(pattern, model string) bool {
+	prefix, star := strings.CutSuffix(pattern, "*")
+	return model == pattern || star && strings.HasPrefix(model, prefix)
 }
 
 // allowsTuned tells whether the key may use the result of a job, which knows its owner's data: it is the owner, or names the model.
+// A star alone names no such model, so that it gives no more than a key without models has.
 func (k *apiKey) allowsTuned(m finetuning.Model) bool {
-	return k == nil || k.Name == m.Owner || k.restricted() && k.allows(m.Name)
+	return k == nil || k.Name == m.Owner || slices.ContainsFunc(k.Models, func(pattern string) bool {
+		return strings.HasPrefix(pattern, "ft:") && matches(pattern, m.Name)
+	})
 }
 
 type apiKeyKey struct{}

@@ -81,9 +81,9 @@ func TestAKeySeesOnlyItsOwnFilesJobsAndTunedModels(t *testing.T) {
 	t.Parallel()
 	j := workertest.New(t)
 	workertest.WriteAdapter(t, j.Path("blank"), j.Path("model"), nil)
-	keys := writeFile(t, j.Path("keys.json"), `[{"name":"ana","key":"ana","models":["gpt-4o-mini"]},{"name":"bo","key":"bo"},
+	keys := writeFile(t, j.Path("keys.json"), `[{"name":"ana","key":"ana","models":["gpt-4o-mini"]},{"name":"bo","key":"bo"},{"name":"all","key":"all","models":["*"]},
 		{"name":"app","key":"app","models":["ft:gpt-4o-mini-2024-07-18:ana:*"],"train":false}]`)
-	_, web := configured(t, Config{Options: Options{Key: "own", KeyFile: keys}, Train: &finetuning.Config{Dir: j.Path("jobs"), Train: trainHere},
+	s, web := configured(t, Config{Options: Options{Key: "own", KeyFile: keys}, Train: &finetuning.Config{Dir: j.Path("jobs"), Train: trainHere},
 		Models: []Source{{"other", j.Path("model")}, {"gpt-4o-mini", j.Path("model")}, {"blank", j.Path("blank")}}})
 	call := func(key, method, path, body string, header ...string) (status int, answer map[string]any) {
 		res := send(t, web, method, path, body, append(header, bearer(key)...)...)
@@ -116,11 +116,21 @@ func TestAKeySeesOnlyItsOwnFilesJobsAndTunedModels(t *testing.T) {
 		!strings.HasPrefix(further, "ft:gpt-4o-mini-2024-07-18:ana:my-bot:") {
 		t.Errorf("the base: %s\n%s: %s\n%s: %s", base, tuned, want, further, next)
 	}
-	for key, want := range map[string]string{"own": want, "app": want, "bo": "model_not_found"} {
+	for key, want := range map[string]string{"own": want, "app": want, "bo": "model_not_found", "all": "model_not_found"} {
 		_, list := get(t, web, "/v1/models", bearer(key)...)
-		if got := verdictOf(t, web, tuned, bearer(key)...); got != want || strings.Contains(list, tuned) != (key != "bo") {
+		if got := verdictOf(t, web, tuned, bearer(key)...); got != want || strings.Contains(list, tuned) != (want != "model_not_found") {
 			t.Errorf("key %s: %s; it lists %s", key, got, list)
 		}
+	}
+	pool := s.served()[1].pool
+	loaded := func() *pooledAdapter {
+		pool.mu.Lock()
+		defer pool.mu.Unlock()
+		return pool.byName[tuned]
+	}
+	pool.dir = t.TempDir() // as with --adapter-dir, where its name is looked for first
+	if before := loaded(); verdictOf(t, web, tuned, bearer("own")...) != want || before == nil || loaded() != before {
+		t.Error("a tuned model was loaded again for the next request")
 	}
 	own, content := upload("bo"), fmt.Sprint("/v1/files/", file)
 	for _, c := range [][5]string{

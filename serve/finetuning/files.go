@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -64,8 +66,14 @@ func (f *file) object() fileObject {
 
 func (s *Service) createFile(w http.ResponseWriter, r *http.Request, c Caller) (err error) {
 	r.Body = http.MaxBytesReader(w, r.Body, fileBytesMax+formBytesMax)
+	room := int64(fileBytesMax)
+	if r.ContentLength >= 0 {
+		room = min(room, r.ContentLength)
+	}
 	s.mu.Lock()
 	f := &file{header: header{formatFile, formatVersion, s.newID("file-"), c.Key, time.Now().Unix()}}
+	s.uploads[c.Key] += room
+	err = s.checkQuota(c.Key)
 	s.mu.Unlock()
 	defer func() {
 		if err != nil {
@@ -73,14 +81,16 @@ func (s *Service) createFile(w http.ResponseWriter, r *http.Request, c Caller) (
 			_, _ = io.Copy(io.Discard, r.Body) // a client that is still sending would see a broken connection, and try again
 		}
 	}()
-	if err := s.receive(r, f); err != nil {
-		return err
+	if err == nil {
+		err = s.receive(r, f)
 	}
-	if err := s.checkFirstRow(r.Context(), f); err != nil {
-		return err
+	if err == nil {
+		err = s.checkFirstRow(r.Context(), f)
 	}
 	s.mu.Lock()
-	err = s.checkQuota(f)
+	if s.uploads[c.Key] -= room; err == nil {
+		err = s.checkQuota(c.Key) // other uploads may have taken the last place
+	}
 	if err == nil {
 		err = s.addFile(f)
 	}
@@ -164,13 +174,15 @@ func (s *Service) receivePart(part *multipart.Part, f *file) error {
 
 // checkFirstRow refuses a file of another kind at once. A job reads the other rows.
 func (s *Service) checkFirstRow(ctx context.Context, f *file) error {
-	keys, err := firstKeys(s.contentPath(f.ID))
+	keys, text, err := firstKeys(s.contentPath(f.ID))
 	if err != nil {
 		return err
 	}
 	f.Pairs = keys["preferred_output"] != nil || keys["chosen"] != nil
 	fault := "it has no rows"
-	if _, batch := keys["custom_id"]; batch && keys["body"] != nil {
+	if !text {
+		fault = "it is compressed, or a binary table, and must be JSONL"
+	} else if _, batch := keys["custom_id"]; batch && keys["body"] != nil {
 		fault = "its rows are requests for the Batch API"
 	} else if err := data.Examples(ctx, vfs.OS, s.dataSpec(f.ID, f.Pairs), false, func(data.Example) bool {
 		fault = ""
@@ -196,32 +208,38 @@ func (s *Service) dataSpec(id string, pairs bool) data.Spec {
 	return spec
 }
 
+// binary matches the first bytes, in hexadecimal, of gzip, zstd, Parquet, xlsx and Arrow. Package data reads them, but a megabyte of
+// them may take gigabytes of the server's memory.
+var binary = regexp.MustCompile(`^(1f8b|28b52ffd|5.2a4d18|50415231|504b0304|4152524f5731|ffffffff)`)
+
 // firstKeys are the keys of a file's first line, if that is a JSON object of an ordinary size.
-func firstKeys(path string) (keys map[string]json.RawMessage, err error) {
+func firstKeys(path string) (keys map[string]json.RawMessage, isText bool, err error) {
 	const rowBytesMax = 8 << 20
 	content, err := os.Open(path)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	defer content.Close()
 	text := bufio.NewReader(io.LimitReader(content, rowBytesMax))
-	if mark, _ := text.Peek(3); bytes.Equal(mark, []byte("\uFEFF")) {
+	if head, _ := text.Peek(8); binary.MatchString(hex.EncodeToString(head)) {
+		return nil, false, nil
+	} else if bytes.HasPrefix(head, []byte("\uFEFF")) {
 		_, _ = text.Discard(3) // they are in its buffer
 	}
 	_ = json.NewDecoder(text).Decode(&keys) // the reader of data says what is wrong
-	return keys, nil
+	return keys, true, nil
 }
 
-// checkQuota refuses a file for which its key has no room. s.mu is held.
-func (s *Service) checkQuota(f *file) error {
-	files, size := 1, f.Bytes
+// checkQuota refuses one more file if a key has no room for it, with its uploads under way. s.mu is held.
+func (s *Service) checkQuota(key string) error {
+	files, size := 1, s.uploads[key]
 	for _, other := range s.files {
-		if other.Owner == f.Owner {
+		if other.Owner == key {
 			files, size = files+1, size+other.Bytes
 		}
 	}
 	if files > ownerFilesMax || size > ownerBytesMax {
-		return invalid("file", "a key may keep %d files of %d GiB in all: delete some first", ownerFilesMax, ownerBytesMax>>30).withCode(http.StatusBadRequest, "quota_exceeded")
+		return invalid("file", "a key may keep %d files of %d GiB in all, with those that it is uploading: delete some first", ownerFilesMax, ownerBytesMax>>30).withCode(http.StatusBadRequest, "quota_exceeded")
 	}
 	return nil
 }

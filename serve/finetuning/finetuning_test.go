@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"mime/multipart"
 	"net/http"
@@ -171,6 +172,16 @@ func (r *rig) checkpoints(id string) (steps []int64) {
 	return steps
 }
 
+// left lists a job's folder.
+func (r *rig) left(id string) string {
+	var names []string
+	entries, _ := os.ReadDir(r.jobPath(id))
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	return strings.Join(names, " ")
+}
+
 const sixteenSteps = `,"seed":3,"hyperparameters":{"n_epochs":4,"batch_size":2}` // of eight rows
 
 func TestAJobThatIsPausedAndLosesItsServerEndsOnTheSameBits(t *testing.T) {
@@ -242,6 +253,9 @@ func TestACancelledJobStopsAndTheNextOneRuns(t *testing.T) {
 	if o := must[jobObject](r, "POST", jobsPath+"/"+first+"/cancel", ""); o.Status != statusCancelled || o.TunedModel != nil || len(r.steps(first)) != 2 || len(r.Models()) != 1 {
 		t.Errorf("%+v after the steps %v; models %v", o, r.steps(first), r.Models())
 	}
+	if left := r.left(first); left != "events.jsonl job.json job.yaml" {
+		t.Errorf("a cancelled job without checkpoints has left %s", left)
+	}
 	for _, path := range []string{first + "/resume", first + "/pause", second + "/cancel"} {
 		if _, err := r.call("POST", jobsPath+"/"+path, ""); err == nil || !strings.Contains(err.Error(), "can not be") {
 			t.Errorf("%s: %v", path, err)
@@ -296,6 +310,9 @@ func TestBadUploadsAndRequestsAreRefusedAndLeaveNothing(t *testing.T) {
 		{`{"custom_id":"1","method":"POST","url":"/v1/chat/completions","body":{}}`, "fine-tune", "Batch API"},
 		{`{"input":{"messages":[]},"preferred_output":[]}`, "fine-tune", "each line is a pair"},
 		{`{"item":{"a":1}}`, "fine-tune", "rows.jsonl is no training data"},
+		{"\x1f\x8b\x08\x00", "fine-tune", "must be JSONL"},
+		{"\x5e\x2a\x4d\x18\x00", "fine-tune", "must be JSONL"},
+		{"PAR1", "fine-tune", "must be JSONL"},
 		{"%PDF-1.7\n\x00\x01", "fine-tune", "is no training data"},
 	} {
 		body, header := form(c[0], "purpose", c[1])
@@ -383,12 +400,12 @@ func TestAFolderOutlastsWhatAServerLeavesInIt(t *testing.T) {
 	r.removeExpired(time.Now().Add(2 * time.Hour))
 	r.advance(r.jobs[killer], func(r *record) { r.Attempts = attemptsMax })
 	r.Close()
-	half, record := r.contentPath("file-"+strings.Repeat("0", 24)), r.jobPath(damaged, recordName)
-	err := errors.Join(os.WriteFile(half, nil, 0o600), os.WriteFile(record, []byte(`{"format":"skein fine-tuning job","version":2}`), 0o600))
+	half, recordPath := r.contentPath("file-"+strings.Repeat("0", 24)), r.jobPath(damaged, recordName)
+	err := errors.Join(os.WriteFile(half, nil, 0o600), os.WriteFile(recordPath, []byte(`{"format":"skein fine-tuning job","version":2}`), 0o600))
 	if _, newer := Open(Config{Dir: r.dir}); err != nil || !errors.Is(newer, errNewerVersion) {
 		t.Errorf("a record of version 2: %v, %v", newer, err)
 	}
-	if err := os.WriteFile(record, []byte("{"), 0o600); err != nil {
+	if err := os.WriteFile(recordPath, []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	r.open()
@@ -399,6 +416,37 @@ func TestAFolderOutlastsWhatAServerLeavesInIt(t *testing.T) {
 	r.await(killer, statusPaused)
 	must[jobObject](r, "POST", jobsPath+"/"+killer+"/resume", "")
 	r.await(killer, statusSucceeded)
+
+	// The server ends after it has recorded that the model is deleted, and before it has removed anything.
+	r.mu.Lock()
+	r.advance(r.jobs[killer], func(r *record) { r.Checkpoints = nil })
+	r.mu.Unlock()
+	r.Close()
+	if err := errors.Join(os.Mkdir(r.jobPath(killer, cacheName), 0o750), os.Mkdir(r.jobPath(killer, "step-1"), 0o750)); err != nil {
+		t.Fatal(err)
+	}
+	if r.open(); r.left(killer) != "events.jsonl job.json job.yaml" {
+		t.Errorf("a deleted model has left %s", r.left(killer))
+	}
+}
+
+func TestUploadsUnderWayCountTowardsTheQuota(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.files["old"] = &file{Bytes: ownerBytesMax - fileBytesMax}
+	body, header := form(workertest.Rows(1, 1), "purpose", "fine-tune")
+	from, to := io.Pipe()
+	slow, ended := httptest.NewRequest("POST", "/v1/files", from), make(chan error)
+	slow.Header.Set(header[0], header[1])
+	go func() { ended <- r.createFile(httptest.NewRecorder(), slow, Caller{}) }()
+	fmt.Fprint(to, body[:10])
+	if _, err := r.call("POST", "/v1/files", body, header...); err == nil || !strings.Contains(err.Error(), "uploading") {
+		t.Errorf("beside an upload that may take all the room: %v", err)
+	}
+	fmt.Fprint(to, body[10:])
+	if err := errors.Join(to.Close(), <-ended); err != nil || r.upload(workertest.Rows(1, 1)) == "" {
+		t.Errorf("one after the other: %v", err)
+	}
 }
 
 func TestAutoFollowsFromTheData(t *testing.T) {

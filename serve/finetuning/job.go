@@ -3,6 +3,9 @@ package finetuning
 import (
 	"cmp"
 	"context"
+	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/skein-ml/skein/internal/vfs"
@@ -69,6 +72,25 @@ func (s *Service) adopt(r record) {
 	}
 	j := &job{interrupt: func() {}}
 	s.commit(j, r)
+	s.tidy(j) // the last server may have ended between the record and that
+}
+
+// tidy removes what a job's record no longer names, unless the trainer has the job. The tokens of its data must not outlast its
+// files. A job that has failed keeps its store and its result for the operator. s.mu is held.
+func (s *Service) tidy(j *job) {
+	if j.busy {
+		return
+	}
+	entries, _ := os.ReadDir(s.jobPath(j.ID)) // the next start tries again
+	over := j.Status == statusSucceeded || j.Status == statusCancelled
+	for _, entry := range entries {
+		name := entry.Name()
+		served := slices.ContainsFunc(j.Checkpoints, func(c checkpoint) bool { return c.folder() == name })
+		if name == cacheName && j.Status.final() || name == storeName && over && len(j.Checkpoints) == 0 ||
+			!served && (name == modelName && over || strings.HasPrefix(name, stepPrefix)) {
+			s.remove(j, name)
+		}
+	}
 }
 
 // update changes a job, if the change can be stored. s.mu is held.

@@ -196,8 +196,8 @@ func (s *Service) cancelJob(w http.ResponseWriter, r *http.Request, c Caller) er
 	s.mu.Lock()
 	j, err := s.jobOf(r, c)
 	if err == nil && j.Status != statusCancelled {
-		if err = s.halt(j, "cancelled", func(r *record) { r.end(statusCancelled) }); err == nil && !j.busy {
-			s.dropCache(j)
+		if err = s.halt(j, "cancelled", func(r *record) { r.end(statusCancelled) }); err == nil {
+			s.tidy(j)
 		}
 	}
 	return s.answerWith(w, j, err)

@@ -38,7 +38,7 @@ func (c checkpoint) folder() string {
 	if c.Last {
 		return modelName
 	}
-	return fmt.Sprint("step-", c.Metrics.Step)
+	return fmt.Sprint(stepPrefix, c.Metrics.Step)
 }
 
 func (c checkpoint) model(r record) string {

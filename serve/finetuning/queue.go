@@ -102,7 +102,6 @@ func (s *Service) train(ctx context.Context, j *job) {
 	j.busy = false
 	switch {
 	case j.Status == statusCancelled:
-		s.remove(j, modelName)
 	case err == nil:
 		s.succeed(j, result)
 	case ctx.Err() != nil:
@@ -110,11 +109,8 @@ func (s *Service) train(ctx context.Context, j *job) {
 	default:
 		s.fail(j, err)
 	}
-	s.dropCache(j)
+	s.tidy(j)
 }
-
-// dropCache removes the tokens of a job's data, which must not outlast its files.
-func (s *Service) dropCache(j *job) { s.remove(j, cacheName) }
 
 func (s *Service) succeed(j *job, o outcome) {
 	if err := s.addFile(o.file); err != nil {

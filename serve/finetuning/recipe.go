@@ -85,7 +85,7 @@ func (s *Service) survey(ctx context.Context, r record) (v survey, err error) {
 	return v, ctx.Err()
 }
 
-// Tokenizing takes many times the memory of a text, and a file may be compressed, so both are bounded by their text first.
+// Tokenizing takes many times the memory of a text, so a row and a file are bounded by their text first.
 const (
 	rowBytesLeast = 1 << 20 // that a row may have
 	bytesPerToken = 64      // ordinary text has 4 to 12

@@ -57,6 +57,7 @@ type Service struct {
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced when a job has changed
 	files   map[string]*file
+	uploads map[string]int64 // by key: the most bytes that its uploads under way may take
 	jobs    map[string]*job
 	models  map[string]Model
 	lastID  int64
@@ -70,7 +71,7 @@ func Open(c Config) (_ *Service, err error) {
 	if c.Dir, err = filepath.Abs(c.Dir); err != nil {
 		return nil, err
 	}
-	s := &Service{Config: c, changed: make(chan struct{}), files: map[string]*file{}, jobs: map[string]*job{}, models: map[string]Model{}}
+	s := &Service{Config: c, changed: make(chan struct{}), files: map[string]*file{}, uploads: map[string]int64{}, jobs: map[string]*job{}, models: map[string]Model{}}
 	s.running, s.stop = context.WithCancel(context.Background())
 	for _, dir := range []string{filesDir, jobsDir} {
 		if err := os.MkdirAll(filepath.Join(c.Dir, dir), 0o750); err != nil {

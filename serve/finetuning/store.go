@@ -26,6 +26,7 @@ const (
 	storeName   = "checkpoints"
 	cacheName   = "prepared"
 	modelName   = "model"
+	stepPrefix  = "step-"
 )
 
 const (
