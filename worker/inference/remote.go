@@ -1,11 +1,13 @@
 package inference
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -59,7 +61,7 @@ func (x *comparison) examineRemote(ctx context.Context) ([]*contestant, error) {
 	}
 	c := &contestant{name: x.Remote.Model}
 	for _, a := range answers {
-		c.answers, c.read, c.tokens, c.took = append(c.answers, a.Text), c.read+a.Usage.In, c.tokens+a.Usage.Out, c.took+a.Took
+		c.answers, c.read, c.tokens, c.took = append(c.answers, strings.TrimSpace(a.Text)), c.read+a.Usage.In, c.tokens+a.Usage.Out, c.took+a.Took
 	}
 	x.env.Tell(x.event(c))
 	return []*contestant{c}, nil
@@ -93,8 +95,44 @@ func chatOf(e data.Example) (chat []judge.Message) {
 	if e.Schema == data.SchemaCompletion {
 		return []judge.Message{{Role: "user", Content: prompt}}
 	}
-	for _, m := range turns {
-		chat = append(chat, judge.Message{Role: m.Role, Content: m.Content, Name: m.Name, ToolCalls: m.ToolCalls, ToolCallID: m.ToolCallID})
+	var open []string // ids of the calls that have no result yet
+	for i, m := range turns {
+		turn := judge.Message{Role: m.Role, Content: m.Content, Name: m.Name, ToolCallID: m.ToolCallID}
+		if m.ToolCalls != nil {
+			turn.ToolCalls, open = callsOf(m.ToolCalls, i)
+		} else if m.Role == "tool" && len(open) > 0 {
+			turn.ToolCallID, open = cmp.Or(m.ToolCallID, open[0]), open[1:]
+		}
+		chat = append(chat, turn)
 	}
 	return chat
+}
+
+// callsOf writes the calls of a turn as OpenAI's API takes them: each has an id, and its arguments are a string. Package data holds
+// them as chat templates do.
+func callsOf(calls json.RawMessage, turn int) (_ json.RawMessage, ids []string) {
+	type function struct {
+		Name      string          `json:"name"`
+		Arguments json.RawMessage `json:"arguments"`
+	}
+	var given []struct {
+		function // some rows have it without its wrapper
+		ID       string
+		Function *function
+	}
+	if json.Unmarshal(calls, &given) != nil {
+		return calls, nil // the server says what is wrong
+	}
+	var list []map[string]any
+	for i, c := range given {
+		f, id := cmp.Or(c.Function, &c.function), cmp.Or(c.ID, fmt.Sprintf("call_%d_%d", turn, i))
+		var arguments string
+		if json.Unmarshal(f.Arguments, &arguments) != nil {
+			arguments = cmp.Or(string(f.Arguments), "{}")
+		}
+		list = append(list, map[string]any{"id": id, "type": "function", "function": map[string]string{"name": f.Name, "arguments": arguments}})
+		ids = append(ids, id)
+	}
+	text, _ := json.Marshal(list) // it has only strings
+	return text, ids
 }
