@@ -65,6 +65,10 @@ func TestRowsOfPreferencesAreReadAsPeopleWriteThem(t *testing.T) {
 		if err != nil && !strings.Contains(err.Error(), c.want) || err == nil && brief(e) != c.want {
 			t.Errorf("%s\nis read as %q, %v; want %q", c.row, brief(e), err, c.want)
 		}
+		row, plain := spec.Standard([]byte(c.row)), Spec{Purpose: c.purpose}
+		if again, failed := plain.Row(row); err == nil && (failed != nil || brief(again) != c.want) {
+			t.Errorf("%s\nis written as %s, which is read as %q, %v", c.row, row, brief(again), failed)
+		}
 	}
 }
 

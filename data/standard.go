@@ -85,6 +85,12 @@ func standardColumns(e Example) map[string]any {
 	default:
 		out["messages"] = standardTurns(e.Messages)
 	}
+	if e.Rejected != nil {
+		out["chosen"], out["rejected"] = out["completion"], standardColumns(*e.Rejected)["completion"]
+		delete(out, "completion")
+	} else if Purpose(e.Format) == Ratings {
+		out["label"] = !e.Undesirable
+	}
 	if e.Tools != nil {
 		out["tools"] = e.Tools
 	}

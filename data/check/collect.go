@@ -22,6 +22,7 @@ type record struct {
 	spoken                  language
 	held                    bool // it belongs to the validation data
 	free                    bool
+	ranked, untrained       bool   // see [Row]
 	short                   bool   // the answer is right as a whole or wrong, as a class is
 	known                   uint32 // the row of a benchmark that it has a text of; 0: none
 }
@@ -147,11 +148,17 @@ func (s *Set) look(r Row, held bool) examined {
 	x := examined{file: r.File, excerpt: r.excerpt()}
 	question, answer := plain(nil, r.Question), plain(nil, r.Answer)
 	both := append(append(append(make([]byte, 0, len(question)+len(answer)+1), question...), 0), answer...)
+	if r.Ranked {
+		both = append(append(both, byte(truth(r.Untrained))), plain(nil, r.Rejected)...)
+	}
 	x.record = record{
 		whole: hashOf(both), question: hashOf(question), answer: hashOf(answer), line: uint32(r.Line),
 		bytes: uint32(len(r.Question) + len(r.Answer)), faults: faultsOf(&r), form: formOf(r.Answer), held: held, free: r.Free,
+		ranked: r.Ranked, untrained: r.Untrained,
 	}
-	x.spoken = languageOf(answer)
+	if !r.Untrained {
+		x.spoken = languageOf(answer)
+	}
 	if asks := languageOf(question); !r.Free && asks != 0 && x.spoken != 0 && asks != x.spoken {
 		x.faults |= faultOtherLanguage
 	}

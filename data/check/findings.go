@@ -75,7 +75,9 @@ func (s *Set) repeated() []Finding {
 			continue
 		}
 		if first, ok := kept[group.first(i)]; ok {
-			near, like[i] = append(near, i), first
+			if r := &s.rows[i]; !r.ranked || r.question != s.rows[first].question {
+				near, like[i] = append(near, i), first
+			}
 			continue
 		}
 		kept[group.first(i)] = i
@@ -105,7 +107,7 @@ func (s *Set) contradictions() []Finding {
 	var all, less []uint32
 	short := 0
 	s.equal(func(r *record) uint64 { return r.question }, func(run []uint32) {
-		run = slices.DeleteFunc(run, func(i uint32) bool { return s.rows[i].free || s.rows[i].held })
+		run = slices.DeleteFunc(run, func(i uint32) bool { return s.rows[i].free || s.rows[i].held || s.rows[i].ranked })
 		votes := map[uint64]int{}
 		best := uint64(0)
 		for _, i := range run {
@@ -282,7 +284,7 @@ func (s *Set) forms() (list []Finding) {
 	} {
 		var with, without []uint32
 		for i := range s.rows {
-			if s.rows[i].faults&faultEmpty != 0 {
+			if s.rows[i].faults&faultEmpty != 0 || s.rows[i].untrained {
 				continue
 			}
 			if s.rows[i].form&k.is != 0 {

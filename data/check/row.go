@@ -21,6 +21,11 @@ type Row struct {
 	Answer   string
 	Earlier  []string // the turns within Question on which loss is computed, too
 	Free     bool     // there is no question, as in plain text
+
+	// Rows for a job with train.loss have more.
+	Rejected  string // the other answer of a pair
+	Ranked    bool   // the answer is ranked or rated, so other rows may well have other answers to its question
+	Untrained bool   // the model is not to imitate the answer: it is rated bad, or only what a reward compares with
 }
 
 // RowOf makes a Row of an example. It leaves out what all rows may share: the system's message and the tools.
@@ -40,13 +45,18 @@ func RowOf(e data.Example) Row {
 		}
 	}
 	r.Free = strings.TrimSpace(r.Question) == ""
+	if e.Rejected != nil {
+		r.Rejected = RowOf(*e.Rejected).Answer
+	}
+	purpose := data.Purpose(e.Format)
+	r.Ranked, r.Untrained = purpose == data.Pairs || purpose == data.Ratings, e.Undesirable || purpose == data.Prompts
 	return r
 }
 
 // Class is a short answer as it is written; "" if the answer can be no class.
 func (r Row) Class() string {
 	text := strings.TrimSpace(r.Answer)
-	if r.Free || len(text) > classBytes || len(strings.Fields(text)) > 3 {
+	if r.Free || r.Untrained || len(text) > classBytes || len(strings.Fields(text)) > 3 {
 		return ""
 	}
 	return text

@@ -54,7 +54,10 @@ func faultsOf(r *Row) (f fault) {
 	if repeats(answer) {
 		f |= faultRepeats
 	}
-	return f | personal(r.Question) | personal(r.Answer)
+	if r.Untrained {
+		f &= faultQuestionEncoding
+	}
+	return f | personal(r.Question) | personal(r.Answer) | personal(r.Rejected)
 }
 
 var (
