@@ -38,6 +38,17 @@ func TestAVerdictNamesWhatTheCurvesShow(t *testing.T) {
 			t.Errorf("%+v, want %s: … %s …", v, c.tone, c.text)
 		}
 	}
+	for want, went := range map[string]Series{
+		"It hardly learns: held-out reward 0.800 → 0.800.":   series(curve.HeldOut, 8, -.8, -.8),
+		"It hardly learns: held-out reward 0.000 → 0.000.":   series(curve.HeldOut, 8, 0, 0),
+		"It learns: held-out reward 0.200 → 0.900.":          series(curve.HeldOut, 8, -.2, -.9),
+		"It gets worse: held-out reward 0.900 → 0.200.":      series(curve.HeldOut, 8, -.9, -.2),
+		"It learns its data: training reward 3.000 → 7.000.": series(curve.Loss, 1, -5, -2, -2, -2, -7, -7, -7),
+	} {
+		if v := (&Job{Spec: []byte(`{"train": {"loss": {"kind": "grpo"}}}`)}).Verdict(History{Series: []Series{went}}); !strings.HasPrefix(v.Text, want) {
+			t.Errorf("%+v, want %s", v, want)
+		}
+	}
 	told := Job{Progress: &Progress{Overfitting: "over-fitting since step 9"}}
 	if v := told.Verdict(History{}); v.Tone != toneBad || !strings.Contains(v.Text, "since step 9") {
 		t.Errorf("%+v", v)
