@@ -1,6 +1,7 @@
 package jobspec
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -33,6 +34,7 @@ type Seen struct {
 	Kind           string // of examples: chats, prompts and completions, texts
 	Questions      bool   // whether the examples have answers that can be compared with the model's
 	Tight          int    // 0 at first; 1, 2, … if the last suggestion needed too much memory
+	Loss           Loss   // that Settings ask for, with its defaults; the lengths of examples are then those of whole pairs
 	// Settings are the user's own settings, such as "train.steps=8"; [Read] has accepted them.
 	Settings []string
 }
@@ -61,22 +63,11 @@ func Suggest(s Seen) Suggestion {
 	if s.Tight > 0 || s.Parameters > 500e6 {
 		r.WorldSize = 1 // each rank needs memory for its own gradients
 	}
-	// Several examples share a sequence, so it may well be longer than they are. If the data fill only a few
-	// sequences, they are made shorter.
-	r.SequenceLength = min(max(power(s.Long), 512), 4096, s.Positions)
-	for r.SequenceLength/2 >= max(s.Long, 32) && s.Tokens/int64(r.SequenceLength) < int64(10*r.GlobalBatch) {
-		r.SequenceLength /= 2
+	if s.Loss.Samples() {
+		r.batchOfAnswers()
+	} else {
+		r.batchOfExamples()
 	}
-	r.SequenceLength = s.given("data.sequenceLength", s.filled(r.SequenceLength))
-	sequences := max(1, s.Tokens*97/100/int64(r.SequenceLength))
-	if s.Sequences > 0 && s.SequenceTokens == r.SequenceLength {
-		sequences = s.Sequences
-	}
-	for r.GlobalBatch > 1 && sequences < int64(4*r.GlobalBatch) {
-		r.GlobalBatch /= 2
-	}
-	r.GlobalBatch = s.given("train.globalBatch", r.GlobalBatch)
-	r.WorldSize = s.given("cluster.worldSize", min(r.WorldSize, r.GlobalBatch))
 	own := s.setting("data.validation")
 	if share, isShare := strings.CutSuffix(own, "%"); isShare {
 		percent, _ := strconv.ParseFloat(share, 64) // Read has accepted it
@@ -86,7 +77,6 @@ func Suggest(s Seen) Suggestion {
 		const tokens, rows = 20_000, 10
 		r.Held = int(min(10, max(1, 100*tokens/max(1, s.Tokens), 100*rows/s.Examples)))
 	}
-	r.sequences = sequences
 	r.EpochSteps = r.stepsOf(1)
 	const first = 1000 // most steps in a first run
 	switch {
@@ -101,8 +91,8 @@ func Suggest(s Seen) Suggestion {
 		r.Steps, r.Epochs = r.stepsOf(epochs), 0
 	}
 	r.LearningRate = UsualRate(s.Parameters, Method(s.setting("method")))
-	if m := Method(s.setting("method")); m == MethodIA3 || m.Precedes() { // their rates do not depend on the model's size
-		usual := Job{Method: m}
+	if m := Method(s.setting("method")); m == MethodIA3 || m.Precedes() || s.Loss.Enabled() { // their rates do not depend on the model's size
+		usual := Job{Method: m, Train: Train{Loss: s.Loss}}
 		usual.EnsureDefaults()
 		r.LearningRate = short(usual.Train.Optimizer.LearningRate)
 	}
@@ -118,6 +108,40 @@ func Suggest(s Seen) Suggestion {
 		r.Name = NameAfter(s.Data[0])
 	}
 	return r
+}
+
+// batchOfExamples chooses the sequences, the batch and the ranks of a job that trains on its rows.
+func (r *Suggestion) batchOfExamples() {
+	// Several examples share a sequence, so it may well be longer than they are. If the data fill only a few
+	// sequences, they are made shorter.
+	r.SequenceLength = min(max(power(r.Long), 512), 4096, r.Positions)
+	for r.SequenceLength/2 >= max(r.Long, 32) && r.Tokens/int64(r.SequenceLength) < int64(10*r.GlobalBatch) {
+		r.SequenceLength /= 2
+	}
+	r.SequenceLength = r.given("data.sequenceLength", r.filled(r.SequenceLength))
+	r.sequences = max(1, r.Tokens*97/100/int64(r.SequenceLength))
+	if r.Sequences > 0 && r.SequenceTokens == r.SequenceLength {
+		r.sequences = r.Sequences
+	}
+	for r.GlobalBatch > 1 && r.sequences < int64(4*r.GlobalBatch) {
+		r.GlobalBatch /= 2
+	}
+	r.GlobalBatch = r.given("train.globalBatch", r.GlobalBatch)
+	r.WorldSize = r.given("cluster.worldSize", min(r.WorldSize, r.GlobalBatch))
+}
+
+// batchOfAnswers chooses them for a job that samples its answers: a sequence has room for one, and a rank has whole groups.
+func (r *Suggestion) batchOfAnswers() {
+	const prompts = 4 // of a step, at least
+	group := max(1, r.Loss.Group)
+	r.SequenceLength = r.given("data.sequenceLength", min(power(r.Long+r.Loss.MaxNewTokens), r.Positions))
+	r.sequences = max(1, cmp.Or(r.Sequences, r.Examples)) * int64(group)
+	ranks := r.given("cluster.worldSize", r.WorldSize)
+	r.GlobalBatch = r.given("train.globalBatch", (max(prompts, r.GlobalBatch/group)+ranks-1)/ranks*ranks*group)
+	for r.WorldSize > 1 && r.GlobalBatch%(r.WorldSize*group) != 0 {
+		r.WorldSize /= 2
+	}
+	r.WorldSize = r.given("cluster.worldSize", r.WorldSize)
 }
 
 // Apart tells whether the validation data is a file of its own.
@@ -270,13 +294,7 @@ func (r Suggestion) Text() string {
 	if r.Tight > 1 {
 		line("  activationCheckpointing: full", "less memory, more time")
 	}
-	usual := "all weights of a model of this size"
-	if m := r.setting("method"); r.lora() {
-		usual = "an adapter of a model of this size"
-	} else if m != "" && m != string(MethodFull) {
-		usual = "method " + m
-	}
-	line("  optimizer: {learningRate: "+r.LearningRate+r.partFactors()+"}", "usual for %s; halve it if the loss jumps", usual)
+	line("  optimizer: {learningRate: "+r.LearningRate+r.partFactors()+"}", "usual for %s; halve it if the loss jumps", r.rateSuits())
 	// A short run needs only a short warm-up, and a first test of a few steps then still has steps after it.
 	warm := min(3, steps/4)
 	if steps >= 500 {
@@ -291,12 +309,25 @@ func (r Suggestion) Text() string {
 	} else if measured {
 		line("  stopEarly: {metric: loss}", "ends when the held-out loss no longer falls, and exports the best step")
 	}
-	if measured && r.Questions {
+	if measured && r.Questions && !r.Loss.Samples() {
 		line("eval: {exactMatch: 4}", "held-out questions that are answered before and after")
 	}
 	line(fmt.Sprintf("cluster: {worldSize: %d}", r.WorldSize), "the most workers that can share the job; affects the result")
 	line(fmt.Sprintf("checkpoint: {every: %d steps}", every), "an interrupted run resumes from the newest")
 	return withSettings(b.String(), r.Settings)
+}
+
+// rateSuits says for what the learning rate is the usual one.
+func (r Suggestion) rateSuits() string {
+	switch m := r.setting("method"); {
+	case r.Loss.Enabled():
+		return "train.loss " + r.Loss.Kind
+	case r.lora():
+		return "an adapter of a model of this size"
+	case m != "" && m != string(MethodFull):
+		return "method " + m
+	}
+	return "all weights of a model of this size"
 }
 
 var plainPath = regexp.MustCompile(`^[A-Za-z./][A-Za-z0-9._/+@:-]*$`)

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"html"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -121,15 +123,23 @@ func scalars(e console.Event) (step int64, list []tfevents.Scalar) {
 		if e.Skipped == "" {
 			list = append(list, tfevents.Scalar{Tag: "train/loss", Value: e.Loss}, tfevents.Scalar{Tag: "train/grad_norm", Value: e.GradientNorm})
 		}
-		return e.Step, list
+		return e.Step, withFigures(list, "train/", e.Figures)
 	case console.Evaluated:
 		list = []tfevents.Scalar{{Tag: "eval/loss", Value: e.Loss}}
 		if e.ExactMatch != nil && e.Asked > 0 {
 			list = append(list, tfevents.Scalar{Tag: "eval/exact_match", Value: float64(*e.ExactMatch) / float64(e.Asked)})
 		}
-		return e.Step, list
+		return e.Step, withFigures(list, "eval/", e.Figures)
 	}
 	return 0, nil
+}
+
+// withFigures adds the figures of a job with train.loss.
+func withFigures(list []tfevents.Scalar, prefix string, figures console.Figures) []tfevents.Scalar {
+	for _, name := range slices.Sorted(maps.Keys(figures)) {
+		list = append(list, tfevents.Scalar{Tag: prefix + name, Value: figures[name]})
+	}
+	return list
 }
 
 func oneLine(s string) string { return strings.Join(strings.Fields(s), " ") }

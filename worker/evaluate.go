@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/skein-ml/skein/data"
@@ -119,6 +120,10 @@ func (r *run) heldOut(ctx context.Context, t measure.Team, x inference.Model) (c
 	if l := r.Config.Loss; l != nil {
 		sums, err := r.heldOutObjective(ctx, t, x)
 		ev.Loss, ev.Targets, ev.Figures = sums.Mean(), int64(sums[loss.Items]), l.Figures(sums)
+		if ev.Targets == 0 { // a server has failed for every answer; a loss of 0 might count as the best
+			ev.Loss = math.NaN()
+			delete(ev.Figures, loss.FigureReward)
+		}
 		return ev, err
 	}
 	data := x.HeldOut(r.Device, r.Validation)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/skein-ml/skein/checkpoint"
@@ -25,7 +26,7 @@ import (
 // Variables of the environment for the servers that give rewards, or teach.
 const (
 	rewardKeyVariable = "SKEIN_JUDGE_KEY"
-	// rewardURLVariable names the one server to which a worker of a cluster sends that key: a job may name any.
+	// rewardURLVariable names the one server that gets the key. A worker of a cluster sends none without it: a job may name any.
 	rewardURLVariable = "SKEIN_JUDGE_URL"
 )
 
@@ -44,7 +45,11 @@ func (r *run) trainingSamples(source trainer.Samples) (trainer.Samples, error) {
 		Timeout: time.Duration(cmp.Or(l.Reward.Timeout, rewardTimeout)) * time.Second,
 		Note:    func(format string, args ...any) { r.Note(format, args...) },
 		Key: func(url string) string {
-			if named := os.Getenv(rewardURLVariable); named == url || named == "" && !r.Cluster {
+			named := os.Getenv(rewardURLVariable)
+			if named == "" && !r.Cluster {
+				named = cmp.Or(l.Reward.Judge, l.Reward.URL, l.Teacher.URL)
+			}
+			if strings.TrimRight(named, "/") == strings.TrimRight(url, "/") {
 				return os.Getenv(rewardKeyVariable)
 			}
 			return ""
@@ -52,7 +57,7 @@ func (r *run) trainingSamples(source trainer.Samples) (trainer.Samples, error) {
 	}
 	r.rollouts = &rollout.Sampler{Config: rollout.Config{
 		Group: l.Group, TokensMax: l.MaxNewTokens, Order: r.Config.Order, WorldSize: r.Config.WorldSize, Multiple: job.Train.Group(),
-		Train: r.Tasks, HeldOut: r.HeldOutTasks, FS: r.FS, Dir: filepath.Join(r.dir, checkpoint.RolloutsName),
+		Train: r.Tasks, HeldOut: r.HeldOutTasks, FS: r.FS, Dir: filepath.Join(r.dir, checkpoint.RolloutsName), Note: remote.Note,
 	}}
 	grpo, rewarded := r.Config.Loss.(loss.GRPO)
 	if !rewarded {

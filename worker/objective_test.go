@@ -8,13 +8,18 @@ import (
 	"math"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/skein-ml/skein/device/cpu"
 	"github.com/skein-ml/skein/internal/console"
 	"github.com/skein-ml/skein/internal/short"
 	"github.com/skein-ml/skein/internal/vfs"
+	"github.com/skein-ml/skein/jobspec"
+	"github.com/skein-ml/skein/worker/admit"
 	"github.com/skein-ml/skein/worker/workertest"
 )
 
@@ -151,5 +156,60 @@ func TestAStudentTakesOnItsTeachersLikes(t *testing.T) {
 	steps := eventsOf[console.Step](s)
 	if first, last := steps[0], steps[len(steps)-1]; last.Loss > first.Loss-0.5 || len(eventsOf[console.Evaluated](s)) != 3 {
 		t.Errorf("from %s\nto %s", first.Line(), last.Line())
+	}
+}
+
+func TestAJobGoesOnWhenItsAnswersCannotBeKept(t *testing.T) {
+	t.Parallel()
+	s := siteWithLoss(t, "grpo", `, group: 2, maxNewTokens: 2, reward: {rules: chrf}`)
+	s.Write(t, "checkpoints/rollouts", "no folder")
+	s.mustRun(t, "train.steps=2", "train.schedule.warmupSteps=0", "output.tensorboard=./board")
+	if !s.noted("the answers of step 1 are not kept") || s.noted("the answers of step 2") {
+		t.Error(eventsOf[console.Note](s))
+	}
+	files, _ := filepath.Glob(s.Path("board/*/*"))
+	if board, err := os.ReadFile(files[0]); err != nil || !strings.Contains(string(board), "train/reward") || !strings.Contains(string(board), "eval/reward") {
+		t.Errorf("TensorBoard gets no rewards: %v", err)
+	}
+}
+
+func TestAJudgesKeyStaysAwayFromTheProgramAndNoRewardIsNoLoss(t *testing.T) {
+	t.Setenv("SKEIN_JUDGE_KEY", "secret")
+	t.Setenv("SKEIN_JUDGE_URL", "")
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		program := r.URL.Path == "/program"
+		if key := r.Header.Get("Authorization"); program != (key == "") {
+			t.Errorf("%s gets the key %q", r.URL.Path, key)
+		}
+		var asked struct{ Completions []string }
+		if err := json.NewDecoder(r.Body).Decode(&asked); err != nil || !program {
+			fmt.Fprint(w, `{"choices": [{"message": {"content": "Score: 5"}}]}`)
+			return
+		}
+		fmt.Fprint(w, []string{"[NaN]", "[-1, -2]"}[len(asked.Completions)-1]) // held-out prompts have one answer
+	}))
+	defer server.Close()
+	s := siteWithLoss(t, "grpo", fmt.Sprintf(", group: 2, maxNewTokens: 2, reward: {url: %s/program, judge: %[1]s, judgeModel: large}", server.URL))
+	s.mustRun(t, "train.steps=2", "train.schedule.warmupSteps=0", "output.best=true")
+	for _, e := range eventsOf[console.Evaluated](s) {
+		if !math.IsNaN(e.Loss) || e.Best != 0 || e.Figures["unscored"] != 6 {
+			t.Error(e.Line())
+		}
+	}
+}
+
+func TestASuggestedJobSuitsItsLoss(t *testing.T) {
+	t.Parallel()
+	dev, err := cpu.New(cpu.Options{Threads: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dev.Close()
+	for kind, settings := range map[string][]string{"dpo": nil, "kto": nil, "grpo": {"train.loss.reward.rules=exact"}} {
+		s := siteWithLoss(t, kind, "")
+		got, err := admit.Suggest(t.Context(), admit.Env{FS: s.fs, Device: dev, CacheDir: s.Path("cache")}, s.Dir, jobspec.Seen{Model: "./model", Data: []string{"train.jsonl"}, Settings: append(settings, "train.loss.kind="+kind)})
+		if err != nil || got.LearningRate != "1e-6" || kind != "grpo" && got.Long < 30 || kind == "grpo" && got.GlobalBatch != 32 {
+			t.Errorf("%s: %v\n%s", kind, err, got.Text())
+		}
 	}
 }

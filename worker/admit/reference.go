@@ -152,7 +152,7 @@ func (a *ResolvedJob) loadReference(ctx context.Context, env Env, s device.Strea
 		}
 		opt.Adapter, opt.Quantize = a.Config.Adapter, a.Config.Quantize
 		opt.Adapter.Also, opt.Adapter.Tokens = nil, nil // from has these parts in place of the base's
-		if opt.Adapter.DoRA || opt.Adapter.IA3 { // only a model that can be trained runs them unmerged
+		if opt.Adapter.DoRA || opt.Adapter.IA3 {        // only a model that can be trained runs them unmerged
 			opt.ForwardOnly, opt.Checkpointing = false, model.CheckpointFull
 		}
 	}

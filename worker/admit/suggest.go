@@ -85,6 +85,7 @@ func survey(ctx context.Context, env Env, dir string, seen *jobspec.Seen) error 
 	}
 	seen.Settings = append(slices.Clip(seen.Settings), adopted(base.Model, seen.Settings)...)
 	seen.Parameters, seen.Positions = base.Config().Params(), base.Config().MaxPositions
+	seen.Loss = job.Train.Loss
 	spec := DataSpec(at, "")
 	spec.Validation, spec.ValidationShare = nil, 0
 	_, end := env.Working("looking at the data")
@@ -97,14 +98,14 @@ func survey(ctx context.Context, env Env, dir string, seen *jobspec.Seen) error 
 	err = data.Examples(ctx, env.FS, spec, false, func(e data.Example) bool {
 		if seen.Examples++; seen.Examples > next {
 			next = seen.Examples + int64(len(lengths)/dense)
-			if ids, _, err := Tokens(language.Encoder, e); err == nil { // PrepareData reports the other rows
-				lengths = append(lengths, len(ids))
-				sum += int64(len(ids))
+			if n, err := rowTokens(language.Encoder, e, spec.Purpose); err == nil { // PrepareData reports the other rows
+				lengths = append(lengths, n)
+				sum += int64(n)
 			} else if unfit == nil {
 				unfit = &data.RowError{File: e.File, Line: e.Line, Err: err}
 			}
 			_, _, _, seen.Questions = e.Question()
-			seen.Kind = kindOf(e.Schema)
+			seen.Kind = cmp.Or(string(spec.Purpose), kindOf(e.Schema))
 		}
 		return seen.Examples < most
 	})
@@ -119,6 +120,21 @@ func survey(ctx context.Context, env Env, dir string, seen *jobspec.Seen) error 
 	seen.Long = lengths[len(lengths)-1-len(lengths)/100] // of fewer than a hundred the longest
 	seen.Tokens = seen.Examples * sum / int64(len(lengths))
 	return nil
+}
+
+// rowTokens is how much of a sequence a row takes.
+func rowTokens(enc data.Encoder, e data.Example, purpose data.Purpose) (int, error) {
+	ids, _, err := Tokens(enc, e)
+	switch {
+	case err != nil:
+		return 0, err
+	case purpose == data.Pairs:
+		rejected, _, err := Tokens(enc, *e.Rejected)
+		return len(ids) + len(rejected), err
+	case purpose == data.Ratings: // with another row's answer, which is about as long, and the mark of a bad one
+		return 2*len(ids) + 1, nil
+	}
+	return len(ids), nil
 }
 
 func kindOf(s data.Schema) string {

@@ -72,7 +72,7 @@ func (r Rule) Ends(points []Measured) string {
 	for _, p := range points[1:] {
 		x, _ := r.worth(p)
 		y, _ := r.worth(last)
-		halved := r.metric == jobspec.MetricLoss && p.Loss < last.Loss/2 // of a small loss little is left to gain
+		halved := r.metric == jobspec.MetricLoss && p.Loss >= 0 && p.Loss < last.Loss/2 // of a small loss little is left to gain
 		if x > y && (x-y >= r.leastGain || halved) {
 			last, misses = p, 0
 		} else {

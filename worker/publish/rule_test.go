@@ -33,6 +33,7 @@ func TestARuleStopsAfterItsPatienceAndKnowsTheBestStep(t *testing.T) {
 		{"one without a gain", Rule{patience: 2}, pointsOf(3, 2, 2.1), 10, ""},
 		{"a gain starts the count again", Rule{patience: 2}, pointsOf(3, 2, 2.1, 1.9, 2), 30, ""},
 		{"gains that are too small", Rule{patience: 3, leastGain: .1}, pointsOf(3, 2, 1.97, 1.95, 1.93), 40, "in 3 measurements since step 10"},
+		{"rewards that hardly rise", Rule{patience: 2, leastGain: .1}, pointsOf(0, -.5, -.51, -.52), 30, "since step 10"},
 		{"small gains that add up", Rule{patience: 3, leastGain: .1}, pointsOf(3, 2, 1.95, 1.89, 1.85), 40, ""},
 		{"alike", Rule{patience: 2}, pointsOf(3, 2, 2, 2), 10, "since step 10"},
 		{"no numbers", Rule{patience: 2}, pointsOf(3, 2, nan, nan), 10, "since step 10"},

@@ -35,15 +35,17 @@ type Config struct {
 	Scorer  *reward.Scorer  // nil: there is a teacher
 	Teacher *reward.Teacher // nil: there are rewards
 
-	FS  vfs.FS
-	Dir string // where the answers are kept
+	FS   vfs.FS
+	Dir  string                           // where the answers are kept
+	Note func(format string, args ...any) // is told when they cannot be
 }
 
 // Sampler makes the rollouts of a worker.
 type Sampler struct {
 	Config
-	step  int64
-	ranks map[shard.Rank]*rankBatch
+	step   int64
+	ranks  map[shard.Rank]*rankBatch
+	unkept bool // the last answers could not be written
 }
 
 // Model is the model of a step, with the workers that have it.
@@ -97,9 +99,11 @@ func (s *Sampler) Sample(ctx context.Context, m Model, step int64, ranks []shard
 	for _, r := range ranks {
 		own := slices.DeleteFunc(slices.Clone(groups), func(g *group) bool { return shard.Rank(g.place/share) != r })
 		s.ranks[r] = s.pack(own, m.SeqLen)
-		if err := s.keep(step, r, own); err != nil {
-			return err
+		err := s.keep(step, r, own)
+		if err != nil && !s.unkept {
+			s.Note("the answers of step %d are not kept, nor those of later steps until this is mended; training goes on: %v", step, err)
 		}
+		s.unkept = err != nil
 	}
 	s.step = step
 	return nil
