@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -40,7 +41,7 @@ func TestEveryProcessIsKilledAtAnyMomentAndTheJobEndsOnTheSameBits(t *testing.T)
 		}
 	}
 	c := &chaos{T: t, kills: kills, rng: rand.New(rand.NewPCG(seed, 0)), whole: map[*drawn]time.Duration{}}
-	c.dealer = newDealer(c.rng, append(withOptimizers(c.rng), stopsEarly)...)
+	c.dealer = newDealer(c.rng, slices.Concat(withOptimizers(c.rng), onRewards, [][]string{stopsEarly})...)
 	began := time.Now()
 	say("seed %d; %d times all of three coordinators and four workers", seed, kills)
 	say("%4s  %4s  %8s  %-10s  %5s  %s", "kill", "job", "moment", "phase", "step", "back after")

@@ -31,6 +31,7 @@ const (
 	stepsShort        = 900
 	stepsLong         = 3000
 	smallStore        = "24m" // room for a job's checkpoints
+	rolloutsStore     = "96m" // and for a file of answers from each rank in each of stepsLong
 	seedShort         = 4     // without SKEIN_FAULTS it draws the same few faults each time, and so takes equally long
 )
 
@@ -57,8 +58,9 @@ func TestFaultsOfEveryKindStrikeARunningJobAndItEndsOnTheSameBits(t *testing.T) 
 	}
 	seed = number(t, "SKEIN_CHAOS_SEED", seed)
 	s.rng, s.dealer = rand.New(rand.NewPCG(seed, 1)), newDealer(rand.New(rand.NewPCG(seed, 2)), withOptimizers(rand.New(rand.NewPCG(seed, 3)))...)
+	room := smallStore
 	if s.want > faultsShort {
-		s.dealer.of = append(s.dealer.of, keepsBest)
+		s.dealer.of, room = append(append(s.dealer.of, keepsBest), onRewards...), rolloutsStore
 	}
 	s.settings = []string{fmt.Sprint("train.steps=", s.steps), "checkpoint.every=50 steps", "cluster.protect=mirror", "eval.every=1000 steps"}
 
@@ -71,7 +73,7 @@ func TestFaultsOfEveryKindStrikeARunningJobAndItEndsOnTheSameBits(t *testing.T) 
 		if err := os.Mkdir(s.store, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		mountSmall(t, s.store, smallStore)
+		mountSmall(t, s.store, room)
 	}
 	if outside != nil {
 		s.kinds = append(slices.Clone(s.kinds), ofStore...)

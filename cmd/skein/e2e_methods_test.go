@@ -34,6 +34,13 @@ var (
 	stopsEarly = []string{"method=full", "eval.every=14 steps", "train.stopEarly.patience=5", "train.stopEarly.leastGain=0.3", "checkpoint.keep=1"}
 )
 
+// onRewards are jobs that learn from their own answers, with all weights and with an adapter. Their rules tell the answers
+// of an untrained model apart, and chrf those of one that has learned.
+var (
+	byRules   = []string{"train.loss.kind=grpo", "train.loss.group=2", "train.loss.maxNewTokens=4", "train.loss.reward.rules=[chrf, 'regex=^[ -~]']"}
+	onRewards = [][]string{append([]string{"method=full"}, byRules...), append([]string{"method=lora"}, byRules...)}
+)
+
 // dealer deals out methods and ZeRO stages of the next jobs, each equally often.
 type dealer struct {
 	rng     *rand.Rand
