@@ -127,7 +127,7 @@ func (cfg ggufConfig) write(std streams, model, of string, step *int64, output s
 	if r.Format == formatAdapter {
 		r.DType = "fp32" // as small as it is
 		what = "an adapter by itself"
-		if err = m.WriteGGUFAdapter(r.File); err != nil && cfg.Format == "" {
+		if err = m.WriteGGUFAdapter(r.File); err != nil && cfg.Format == "" && strings.HasSuffix(err.Error(), "a whole model of it") {
 			err = fmt.Errorf("%w, and --format gguf a file of that", err)
 		}
 	} else {

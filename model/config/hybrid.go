@@ -42,13 +42,19 @@ var (
 const qwen35Defaults = `"head_dim": 256, "max_position_embeddings": 32768, "partial_rotary_factor": 0.25, "full_attention_interval": 4, "linear_conv_kernel_dim": 4,
 	"linear_key_head_dim": 128, "linear_value_head_dim": 128, "linear_num_key_heads": 16, "linear_num_value_heads": 32`
 
+// asTextPart returns n for a model that transformers saves with the names that it had in a multimodal one.
+func (n names) asTextPart() names {
+	n.otherTrunk = LanguageTrunk
+	return n
+}
+
 var qwen35 = family{
-	architecture: "Qwen3_5ForCausalLM", names: llamaNames, features: qwen35Features, hybrid: qwenHybrid, keys: []key{attentionBias, rotaryShare},
+	architecture: "Qwen3_5ForCausalLM", names: llamaNames.asTextPart(), features: qwen35Features, hybrid: qwenHybrid, keys: []key{attentionBias, rotaryShare},
 	defaults: `{"num_key_value_heads": 4, ` + qwen35Defaults + `}`, ignored: qwen35Ignored, constant: map[string]string{"attention_dropout": "0.0"},
 }
 
 var qwen35MoE = family{
-	architecture: "Qwen3_5MoeForCausalLM", names: qwen2MoE.names, hybrid: qwenHybrid, mixture: mixture{dense: neverDense}, constant: withoutRouterLoss,
+	architecture: "Qwen3_5MoeForCausalLM", names: qwen2MoE.names.asTextPart(), hybrid: qwenHybrid, mixture: mixture{dense: neverDense}, constant: withoutRouterLoss,
 	features:   qwen35Features.with(func(f *Features) { f.ExpertsNormed = true }),
 	keys:       []key{attentionBias, rotaryShare, experts, tokenExperts, expertMLP, sharedMLP},
 	keyAliases: map[string]string{"intermediate_size": "shared_expert_intermediate_size"},
@@ -107,7 +113,7 @@ var nemotron = family{
 	architecture: "NemotronHForCausalLM", rotation: allOrNoLayers,
 	features: Features{Act: ReLU2, NormExact: true, Routing: Routing{Sigmoid: true}},
 	names: names{
-		embedding: "backbone.embeddings", finalNorm: "backbone.norm_f", head: "lm_head", layer: "backbone.layers.%d.",
+		embedding: "backbone.embeddings", finalNorm: "backbone.norm_f", head: "lm_head", layer: "backbone.layers.%d.", otherTrunk: "model.",
 		modules: modules{AttentionNorm: "norm", Query: "mixer.q_proj", Key: "mixer.k_proj", Value: "mixer.v_proj", Output: "mixer.o_proj",
 			MLPNorm: "norm", Inner: "mixer.up_proj", Down: "mixer.down_proj",
 			Router: "mixer.gate", CorrectionBias: "mixer.gate", ExpertInner: "mixer.experts.%d.up_proj", ExpertDown: "mixer.experts.%d.down_proj"},

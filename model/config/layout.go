@@ -121,6 +121,7 @@ type names struct {
 	shared                                modules // the names of a shared expert, where they differ from those of an MLP
 	stacks                                stackNames
 	otherHead                             string // another name that some files use for the head, "" for none
+	otherTrunk                            string // what some files and adapters have in place of the trunk, "" for nothing
 	transposed                            bool   // files hold the layers' matrices as [in, out]
 	byHead                                bool   // see Tensor.ByHead
 }
@@ -395,6 +396,16 @@ func (c Config) OtherHead() string {
 
 // Trunk is the prefix of the names of all tensors but the head's.
 func (c Config) Trunk() string { return families[c.Family].names.trunk() }
+
+// OwnName returns the name of a tensor or module with [Config.Trunk] in place of the other prefix that transformers has for the
+// family: that of the whole model in Qwen 3.5's text part, and that of Nemotron's modules in memory.
+func (c Config) OwnName(name string) string {
+	n := families[c.Family].names
+	if rest, ok := strings.CutPrefix(name, n.otherTrunk); ok && n.otherTrunk != "" {
+		return n.trunk() + rest
+	}
+	return name
+}
 
 // norm appends a norm's weight and, if the model's norms have one, its bias.
 func (c Config) norm(ts []Tensor, r Role, name string, n int) []Tensor {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skein-ml/skein/model/config"
 	"github.com/skein-ml/skein/model/modeltest"
 )
 
@@ -34,6 +35,24 @@ func TestExportEveryFamily(t *testing.T) {
 			}
 			if err := f.ReadTensor(x.Name, got); err != nil || !slices.Equal(got, want) {
 				t.Errorf("%s: %s is not read back as it was written: %v", name, x.Name, err)
+			}
+		}
+	}
+}
+
+// transformers saves the text part of Qwen 3.5 with the names that it had in the whole model.
+func TestQwensTextPartIsReadWithTheNamesOfTheWholeModel(t *testing.T) {
+	for _, name := range []string{"qwen3_5", "qwen3_5-moe"} {
+		w := modeltest.Weights{Model: modeltest.Load(t, name).Config}
+		var renamed []output
+		for _, x := range w.Model.Tensors() {
+			renamed = append(renamed, outputOf(w, Options{DType: BF16, Passthrough: &Passthrough{trunk: config.LanguageTrunk}}, x))
+		}
+		got := open(t, folderOf(t, w, "", func(config.Tensor) bool { return true }, renamed...))
+		want := open(t, folderOf(t, w, "", func(config.Tensor) bool { return false }))
+		for _, x := range want.Tensors() {
+			if tensorSum(t, got, x) != tensorSum(t, want, x) {
+				t.Errorf("%s: %s is another", name, x)
 			}
 		}
 	}

@@ -249,14 +249,11 @@ func (f *Folder) matchTensors() error {
 			return fmt.Errorf("tensor %q is stored as %s; only F32, BF16 and F16 are read", t.Name, s.dtype)
 		}
 		s.transposed, s.byHead = t.Transposed && s.packed == nil, t.ByHead
-		if t.Taps > 0 {
-			s.shape = t.Shape()
-		}
 		if t.Role == config.CorrectionBias {
 			s = s.inTerms()
 		}
 		if t.Vector {
-			s.shape = t.Shape() // files have some with no dimension, or with two
+			s.shape = t.Shape() // files have some with no dimension, or with several
 		}
 		matched[t.Name] = s
 	}
@@ -291,10 +288,10 @@ func (f *Folder) addPrefix() error {
 	prefix := f.config.Trunk()
 	named := make(map[string]stored, len(f.tensors))
 	for _, name := range slices.Sorted(maps.Keys(f.tensors)) {
-		full := name
+		full := f.config.OwnName(name)
 		if name == f.config.OtherHead() {
 			full = f.config.UntiedHead()
-		} else if name != f.config.UntiedHead() && !strings.HasPrefix(name, prefix) {
+		} else if name != f.config.UntiedHead() && !strings.HasPrefix(full, prefix) {
 			full = prefix + name
 		}
 		if _, twice := named[full]; twice {

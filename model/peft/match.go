@@ -68,7 +68,7 @@ func (f *Folder) match(c config.Config) (*matcher, error) {
 // named finds the base's tensor of a module. Some files leave out the model's prefix in the module's name, and
 // those for a multimodal model have one of its own.
 func (m *matcher) named(module, ending string) (config.Tensor, bool) {
-	module = config.TextName(module)
+	module = m.config.OwnName(config.TextName(module))
 	for _, name := range []string{module + ending, m.config.Trunk() + module + ending} {
 		if name == m.config.OtherHead() {
 			name = m.config.UntiedHead()
@@ -263,6 +263,10 @@ func (m *matcher) ends() error {
 	}
 	if rows[0] != rows[1] && !m.config.Tied {
 		return fmt.Errorf("its embedding has %d rows and the head %d; save both with the adapter (modules_to_save)", rows[0], rows[1])
+	}
+	if rows[0] != m.config.Vocab && m.config.PerLayerWidth > 0 {
+		return fmt.Errorf("its embedding has %d rows and the base's %s has %d; name a base that was saved after its embeddings were resized",
+			rows[0], m.config.PerLayerName(), m.config.Vocab)
 	}
 	m.config.Vocab = rows[0]
 	return nil

@@ -137,6 +137,25 @@ func TestAdaptersOverOneBaseHaveTheBitsThatTheyHaveAlone(t *testing.T) {
 	}
 }
 
+// These models have products, activations or documents of their own, which a pass has to divide among its adapters.
+func TestAdaptersOverOneBaseHaveTheirBitsInEveryKindOfLayer(t *testing.T) {
+	names := []string{"gemma4-moe", "qwen3_5-moe", "deepseek-v3", "gpt-oss", "llama4", "nemotron-h-moe", "lfm2"}
+	paths := available(t)
+	for i, name := range short.Or(names[:3], names) {
+		t.Run(name, func(t *testing.T) {
+			g := golden{modeltest.Load(t, name)}
+			c, dev := g.config(1, 2), newDevice(t, paths[len(paths)-1], 1)
+			c.Checkpointing = keeps[i%len(keeps)]
+			got := joined(t, dev, g, c, len(members), func(int, *Trainer) error { return nil })
+			for i, m := range members {
+				if want := m.alone(t, dev, g, c); got[i] != want {
+					t.Errorf("adapter %d: together %s, alone %s", i, got[i], want)
+				}
+			}
+		})
+	}
+}
+
 // passes counts the passes through the head.
 type passes struct {
 	*cpu.Device
