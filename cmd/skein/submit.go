@@ -26,6 +26,8 @@ type submitConfig struct {
 	Request string // of an earlier try; empty: a new one
 	until   bool   // standard input ends
 	output  string
+
+	priority *int // nil: that of the job file
 }
 
 const outputName = "name"
@@ -73,19 +75,13 @@ from the workers' shared storage.`,
 				return err
 			}
 			cfg.file = job.file
+			if c.Flags().Changed("priority") {
+				cfg.priority = &priority
+			}
 			if cfg.Job.Sweep != nil {
-				return submitSweep(c.Context(), std, cfg, priority, c.Flags().Changed("priority"))
+				return submitSweep(c.Context(), std, cfg)
 			}
-			jobs := cfg.Job.Each() // of several adapters, each is a job of its own
-			for _, one := range jobs {
-				if c.Flags().Changed("priority") {
-					one.Cluster.Priority = priority
-					if err := one.Validate(); err != nil {
-						return err
-					}
-				}
-			}
-			return submitEach(c.Context(), std, cfg, jobs)
+			return submitEach(c.Context(), std, cfg)
 		},
 	}
 	cfg.cluster.add(c)
@@ -108,8 +104,17 @@ type submitted struct {
 	Leader string `json:"leader"`
 }
 
-// submitEach submits the jobs of one file.
-func submitEach(ctx context.Context, std streams, cfg submitConfig, jobs []*jobspec.Job) error {
+// submitEach submits the jobs of one file: of several adapters, each is a job of its own.
+func submitEach(ctx context.Context, std streams, cfg submitConfig) error {
+	jobs := cfg.Job.Each()
+	for _, one := range jobs {
+		if cfg.priority != nil {
+			one.Cluster.Priority = *cfg.priority
+			if err := one.Validate(); err != nil {
+				return err
+			}
+		}
+	}
 	if len(jobs) > 1 && (cfg.Watch || cfg.Request != "") {
 		return usageError{fmt.Errorf("--watch and --request are for one job, and %s has %d: one for each adapter", cfg.file, len(jobs))}
 	}

@@ -18,10 +18,10 @@ import (
 )
 
 // submitSweep is skein submit for a job file with a sweep. A priority that is given is that of all its trials.
-func submitSweep(ctx context.Context, std streams, cfg submitConfig, priority int, given bool) (err error) {
+func submitSweep(ctx context.Context, std streams, cfg submitConfig) (err error) {
 	lifeline(std, cfg.until)
-	if given {
-		if cfg.Job.Sweep, err = cfg.Job.Sweep.With(fmt.Sprint("cluster.priority=", priority)); err != nil {
+	if cfg.priority != nil {
+		if cfg.Job.Sweep, err = cfg.Job.Sweep.With(fmt.Sprint("cluster.priority=", *cfg.priority)); err != nil {
 			return err
 		}
 	}
