@@ -15,6 +15,9 @@ import (
 const (
 	sweepsActiveMax   = 20
 	sweepsFinishedMax = 20 // the oldest make way
+	// trialsActiveMax bounds the trials of all sweeps that are not over. A trial's job is not over before its sweep has started all
+	// the others, so sweeps that had filled jobsActiveMax would wait for each other for ever.
+	trialsActiveMax = jobsActiveMax * 4 / 5
 )
 
 // Sweep is a search whose trials are jobs. It has each result from the entry that brings it, so it does not need its jobs
@@ -111,6 +114,7 @@ func (s *State) putSweep(id string, index uint64, state sweep.State) {
 
 func (d *SubmitSweep) apply(s *State, index uint64, e Entry) (string, error) {
 	var finished []*Sweep
+	planned := 0
 	for _, w := range s.SweepsInOrder() {
 		switch {
 		case w.Request == d.Request && bytes.Equal(w.Spec, d.Spec):
@@ -119,6 +123,8 @@ func (d *SubmitSweep) apply(s *State, index uint64, e Entry) (string, error) {
 			return w.ID, fmt.Errorf("%w: request %q was used for %s, which has another spec", ErrConflict, d.Request, w.ID)
 		case w.State.Over():
 			finished = append(finished, w)
+		default:
+			planned += w.Planned
 		}
 	}
 	for _, w := range s.SweepsInOrder() {
@@ -134,6 +140,9 @@ func (d *SubmitSweep) apply(s *State, index uint64, e Entry) (string, error) {
 	}
 	if active := len(s.Sweeps) - len(finished); active >= sweepsActiveMax {
 		return "", fmt.Errorf("%w: %d sweeps are not over yet; cancel some or wait", ErrFull, active)
+	}
+	if planned+d.Planned > trialsActiveMax {
+		return "", fmt.Errorf("%w: the sweeps that are not over have %d trials, and %d are the most; cancel some, wait, or lower sweep.trials", ErrFull, planned, trialsActiveMax)
 	}
 	for ; len(finished) >= sweepsFinishedMax; finished = finished[1:] {
 		delete(s.Sweeps, finished[0].ID)

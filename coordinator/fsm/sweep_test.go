@@ -121,3 +121,18 @@ func TestACanceledSweepEndsItsTrialsAndKeepsItsResults(t *testing.T) {
 		t.Errorf("%+v, with room for %d jobs", got, s.JobRoom())
 	}
 }
+
+func TestSweepsAreNotTakenBeyondTheRoomForTheirTrials(t *testing.T) {
+	s := New()
+	offer := func(name string, trials int) Result {
+		return s.Apply(s.Index+1, Entry{Decision: &SubmitSweep{Request: name, Name: name, Planned: trials, Keys: 1, Rungs: []float64{1}, Export: "/" + name}})
+	}
+	first := offer("a", 500)
+	if fits, full := offer("b", 300), offer("c", 2); first.Err != nil || fits.Err != nil || !errors.Is(full.Err, ErrFull) {
+		t.Fatal(first, fits, full)
+	}
+	s.Apply(s.Index+1, Entry{Decision: &Cancel{Job: first.Job}})
+	if r := offer("c", 500); r.Err != nil {
+		t.Errorf("a sweep that is over keeps its room: %v", r.Err)
+	}
+}
