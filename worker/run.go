@@ -99,7 +99,7 @@ func (r *run) summary(ctx context.Context) console.Done {
 		done.ExportedStep = exported
 	}
 	var err error
-	if done.Delta, err = r.store.Delta(ctx, exported); err != nil && ctx.Err() == nil { // the job is done all the same
+	if done.Delta, err = r.store.Delta(ctx, exported, time.Duration(done.Seconds*float64(time.Second))); err != nil && ctx.Err() == nil { // the job is done all the same
 		r.Note("how far the weights have moved is not measured: %v", err)
 	}
 	return done

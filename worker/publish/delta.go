@@ -2,14 +2,18 @@ package publish
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/skein-ml/skein/internal/console"
 	"github.com/skein-ml/skein/internal/delta"
+	"github.com/skein-ml/skein/internal/vfs"
 	"github.com/skein-ml/skein/jobspec"
 	"github.com/skein-ml/skein/model/adapter"
 	"github.com/skein-ml/skein/model/config"
@@ -29,13 +33,36 @@ type deltaLimits struct {
 var usualLimits = deltaLimits{whole: 1 << 30, matrix: 1 << 24, block: 1 << 18}
 
 // Delta measures how far a published step is from the base model. It is nil where the job has changed no weight of the model,
-// or has no processor to measure with.
-func (s *Store) Delta(ctx context.Context, step int64) (*delta.Report, error) {
-	job := &s.adm.Spec.Job
-	if s.Env.Cluster || step != s.tr.StepsDone() {
-		return DeltaIn(ctx, s.Env, s.dir, step)
+// or has no processor to measure with. trained is how long the job has taken, of which this adds little.
+func (s *Store) Delta(ctx context.Context, step int64, trained time.Duration) (*delta.Report, error) {
+	return guardDelta(ctx, max(deltaPatience, trained/100), s.dir, func(ctx context.Context) (*delta.Report, error) {
+		if s.Env.Cluster || step != s.tr.StepsDone() {
+			return DeltaIn(ctx, s.Env, s.dir, step)
+		}
+		return measureDelta(ctx, s.Env, &s.adm.Spec.Job, s.adm.Plain(), s.tr.Weights(), step, usualLimits)
+	})
+}
+
+// deltaPatience is how long the end of even a short job waits for its measurement.
+const deltaPatience = 30 * time.Second
+
+// guardDelta keeps a measurement from delaying or failing a job whose model is exported: it is an error if that takes too long,
+// panics, or has a number that the job's result cannot hold.
+func guardDelta(ctx context.Context, most time.Duration, store string, measure func(context.Context) (*delta.Report, error)) (r *delta.Report, err error) {
+	ctx, cancel := context.WithTimeout(ctx, most)
+	defer cancel()
+	defer func() {
+		if v := recover(); v != nil {
+			r, err = nil, fmt.Errorf("a bug in skein: %v", v)
+		}
+	}()
+	if r, err = measure(ctx); err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return nil, fmt.Errorf("that takes more than %s; `skein report %s` has no such limit", console.Duration(most.Seconds()), console.ShellWord(vfs.Address(store)))
 	}
-	return measureDelta(ctx, s.Env, job, s.adm.Plain(), s.tr.Weights(), step, usualLimits)
+	if _, failed := json.Marshal(r); failed != nil {
+		return nil, errors.New("they are not all finite")
+	}
+	return r, err
 }
 
 // DeltaIn is [Store.Delta] for a checkpoint in a store. A negative step is the newest one.

@@ -1,10 +1,12 @@
 package publish
 
 import (
+	"context"
 	"math"
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skein-ml/skein/device"
 	"github.com/skein-ml/skein/device/cpu"
@@ -105,5 +107,19 @@ func TestAnAdapterHasTheDeltaOfTheModelThatItIsMergedInto(t *testing.T) {
 	}
 	if advice := strings.Join(dense.Advice, "\n"); len(dense.Modules) != 7 || !strings.Contains(advice, "Layer 1 has moved 9 times") || !strings.Contains(advice, "adapter.rank: 8") {
 		t.Errorf("%+v", dense)
+	}
+}
+
+func TestAMeasurementThatHangsPanicsOrIsNotFiniteIsOnlyAnError(t *testing.T) {
+	for want, measure := range map[string]func(context.Context) (*delta.Report, error){
+		"`skein report store`": func(ctx context.Context) (*delta.Report, error) { <-ctx.Done(); return nil, ctx.Err() },
+		"no such tensor":       func(context.Context) (*delta.Report, error) { panic("no such tensor") },
+		"not all finite": func(context.Context) (*delta.Report, error) {
+			return &delta.Report{All: delta.Part{Change: math.NaN()}}, nil
+		},
+	} {
+		if r, err := guardDelta(t.Context(), time.Millisecond, "store", measure); r != nil || err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, %v; want %q", r, err, want)
+		}
 	}
 }
