@@ -143,7 +143,8 @@ func Run(ctx context.Context, env admit.Env, c Config) (_ *Report, err error) {
 	e := evidence{metric: s.metric, trials: r.Trials, rows: s.distinct, targets: s.targets(), capacity: s.trained}
 	r.Curve = e.projections()
 	r.Advice = decide(e)
-	return r, s.costs()
+	s.costs()
+	return r, nil
 }
 
 // open reads the model's shape and language.
@@ -169,7 +170,7 @@ func (s *study) open(ctx context.Context) error {
 }
 
 // prepare holds questions out, and chooses metric and sizes.
-func (s *study) prepare() error {
+func (s *study) prepare() (err error) {
 	s.holdOut(s.Answers)
 	s.metric = lossMetric
 	if s.questions {
@@ -177,35 +178,14 @@ func (s *study) prepare() error {
 		for i, e := range s.held {
 			wanted[i] = answerOf(e)
 		}
-		s.metric = *cmp.Or(s.Metric, new(metric.Fitting(wanted)))
-		if err := fit(&s.metric, wanted); err != nil {
-			return fmt.Errorf("--metric %s: %w", s.metric.Name, err)
+		if s.metric, err = compare.Fit(*cmp.Or(s.Metric, new(metric.Fitting(wanted))), wanted); err != nil {
+			return err
 		}
 	} else if s.Metric != nil {
 		return errors.New("--metric: the data has no questions with an answer, so only its loss is measured; leave the flag out")
 	}
 	s.report.Questions, s.report.Metric, s.report.open = len(s.held), s.metric.Name, s.metric.Open
 	return s.measureRows()
-}
-
-// fit makes a metric for answers like these, or says why it cannot score them.
-func fit(m *metric.Metric, wanted []string) (err error) {
-	if m.For != nil {
-		made, err := m.For(wanted)
-		if err != nil {
-			return err
-		}
-		*m = made
-	}
-	if m.Count == nil {
-		return errors.New("it scores no written answers; choose one that does, such as match, f1 or chrf")
-	}
-	if m.Unfit != nil {
-		if why := m.Unfit(wanted); why != "" {
-			return errors.New(why)
-		}
-	}
-	return nil
 }
 
 // add scores a trial, and tells of it.

@@ -160,6 +160,7 @@ func run(t *testing.T, rows string) *Report {
 		t.Fatal(err)
 	}
 	r, err := Run(t.Context(), env, Config{Model: j.Path("model"), Data: []string{j.Path("rows.jsonl")}, Answers: 12, TrialRows: 24, AllWeights: true, Precision: device.F32,
+		Settings: []string{"adapter={rank: 16}"}, // which all weights do without
 		Machines: []Machine{{Name: "here", Price: 1}, {Name: "l4", Card: &card}}})
 	if err != nil {
 		t.Fatal(err)

@@ -30,7 +30,7 @@ const (
 )
 
 // costs adds what a job on all rows takes on each machine, as an adapter and with all weights.
-func (s *study) costs() error {
+func (s *study) costs() {
 	r, once := &s.report, s.rowTokens()*float64(s.distinct)
 	r.Epochs = 1
 	if once <= fewTokens {
@@ -44,7 +44,8 @@ func (s *study) costs() error {
 			if m.Card != nil {
 				var err error
 				if rate, err = s.forecast(way, *m.Card); err != nil {
-					return err
+					s.note("the costs on %s are not known (%s): %v", m.Name, way, err)
+					continue
 				}
 			} else if !known {
 				continue
@@ -56,7 +57,6 @@ func (s *study) costs() error {
 			r.Costs = append(r.Costs, c)
 		}
 	}
-	return nil
 }
 
 // forecast is the tokens a second of one GPU; 0: the job does not fit.

@@ -114,7 +114,7 @@ output: {export: ./tuned}
 
 // OfAdapters tells whether a setting of the user's is for the adapters alone, and not for all weights.
 func OfAdapters(setting string) bool {
-	return slices.ContainsFunc([]string{"adapter.", "model.quantize", "train.optimizer.learningRate"}, func(key string) bool { return strings.HasPrefix(setting, key) })
+	return slices.ContainsFunc([]string{"adapter", "model.quantize", "train.optimizer.learningRate"}, func(key string) bool { return strings.HasPrefix(strings.TrimSpace(setting), key) })
 }
 
 // fitModel runs a trial's job, and notes its speed.
@@ -124,7 +124,7 @@ func (s *study) fitModel(ctx context.Context, t Trial, job *jobspec.Job) error {
 	var mu sync.Mutex
 	var tokens, seconds float64
 	env := s.env
-	env.CacheDir = job.Path("data")
+	env.CacheDir, env.OpenProcessor = job.Path("data"), nil // nobody reads how far a trial's weights have moved
 	env.Emit = func(e console.Event) {
 		mu.Lock()
 		defer mu.Unlock()

@@ -2,10 +2,12 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
 
+	"github.com/skein-ml/skein/internal/short"
 	"github.com/skein-ml/skein/worker/workertest"
 )
 
@@ -57,5 +59,30 @@ train: {steps: 2, globalBatch: 2}
 	want := promptTokens("tiny", finished)
 	if a, b, base := promptTokens("rater", bare), promptTokens("rater", finished), promptTokens("tiny", bare); a != want || b != want || base >= want {
 		t.Errorf("prompts of %d and %d tokens, want %d; the base has %d", a, b, want, base)
+	}
+}
+
+func TestAdviceOnATableIsThatOnTheRowsThatItsTemplatesMake(t *testing.T) {
+	short.Skip(t)
+	t.Parallel()
+	j := workertest.New(t)
+	table, finished := "Word,Stars\n", ""
+	for i := range 40 {
+		table += fmt.Sprintf("w%d,%d\n", i, i%3)
+		finished += fmt.Sprintf(`{"system":"be","question":"Q: w%d","answer":"{\"n\": %d}"}`+"\n", i, i%3)
+	}
+	j.Write(t, "rated.csv", table)
+	j.Write(t, "finished.jsonl", finished)
+	trials := func(args ...string) string {
+		var r struct{ Trials json.RawMessage }
+		out := mustRun(t, j, append([]string{"advise", "./model", "--answers", "4", "--rows", "12", "--all-weights=false", "--threads", "1", "-o", "json"}, args...)...)
+		if err := json.Unmarshal([]byte(out), &r); err != nil {
+			t.Fatal(err)
+		}
+		return string(r.Trials)
+	}
+	got := trials("rated.csv", "--set", "data.template.system=be", "--set", "data.template.question=Q: {{word}}", "--set", `data.template.answer={"n": {{stars}}}`)
+	if want := trials("finished.jsonl"); got != want || !strings.Contains(got, "adapter on 12 rows") {
+		t.Errorf("the table has the trials\n%s\nthe finished rows\n%s", got, want)
 	}
 }
