@@ -19,7 +19,7 @@ type Difference struct {
 // alone, both are read with those of the second.
 func Diff(ctx context.Context, fsys vfs.FS, specs [2]data.Spec, held bool) (d Difference, err error) {
 	if specs[0].Mapping().SameColumns(specs[1].Mapping()) {
-		specs[0].Template = specs[1].Template
+		specs[0].Columns, specs[0].Template = specs[1].Columns, specs[1].Template
 	}
 	type key struct{ question, whole data.Key }
 	surplus := map[key]int{} // how many more the second has

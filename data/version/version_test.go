@@ -186,3 +186,15 @@ func TestAVersionAppearsWholeOrNotAtAll(t *testing.T) {
 		}
 	}
 }
+
+func TestATemplateAndAColumnForTheSamePartAreCompared(t *testing.T) {
+	t.Chdir(t.TempDir())
+	rows := write(t, "a.csv", "Frage,Antwort\na?,1\nb?,2\n")
+	specs := [2]data.Spec{
+		{Train: rows, Template: data.Template{"question": "Q: {{Frage}}", "answer": "{{Antwort}}"}},
+		{Train: rows, Columns: data.Columns{"question": "Frage", "answer": "Antwort"}},
+	}
+	if d, err := Diff(t.Context(), vfs.OS, specs, false); err != nil || d != (Difference{Rows: [2]int{2, 2}}) {
+		t.Errorf("%+v, %v", d, err)
+	}
+}
