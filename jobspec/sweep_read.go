@@ -180,6 +180,11 @@ func (d *decoder) swept(name string, src []byte, written *Job, settings []string
 		top, _, _ := strings.Cut(path, ".")
 		return strings.TrimSpace(top) == sweepKey
 	})
+	for i, setting := range settings { // a template is given as it is typed, and edited reads YAML
+		if path, value, _ := strings.Cut(setting, "="); templateValue(strings.TrimSpace(path), value) != nil {
+			settings[i] = path + "=" + Quoted(value)
+		}
+	}
 	var job *Job
 	var err error
 	s.Name = written.Name

@@ -123,3 +123,14 @@ func TestAMovedSweepHasPathsForOtherMachinesAndShowsItsOwn(t *testing.T) {
 		t.Errorf("%+v, %v", trial, err)
 	}
 }
+
+func TestATemplateThatIsSetReachesTheTrialsAsItIsTyped(t *testing.T) {
+	settings := []string{"data.template.system=Sort it # briefly", "data.template.question=Ticket: {{text}}", `data.template.answer={"queue": "{{queue}}"}`}
+	trial, err := read(t, sweepFile, settings...).Sweep.Trial(1, []string{"3e-4", "8", "null"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := string(mustJSON(trial.Data.Template)), string(mustJSON(read(t, sweepable, settings...).Data.Template)); got != want {
+		t.Errorf("a trial has %s, the job alone %s", got, want)
+	}
+}

@@ -43,7 +43,7 @@ type Row struct {
 	Weights string            `json:"weights,omitempty"`
 	Losses  []float64         `json:"losses,omitempty"` // on held-out data, at each rung that it has reached
 	Within  *compare.Interval `json:"within,omitempty"` // of the last of them
-	// Behind is the loss less that of the first row, for trials that have come as far.
+	// Behind is the loss less that of the first row, for trials that have come as far and measure the same loss.
 	Behind *compare.Difference `json:"behind,omitempty"`
 }
 
@@ -102,6 +102,9 @@ func NewReport(id string, spec *jobspec.Sweep, s State) Report {
 	r := Report{
 		ID: id, Name: spec.Name, Phase: s.Phase(), Reason: s.Failure, Search: spec.Search, Planned: spec.Trials, Rungs: spec.Rungs,
 		Keys: effects(spec, s), Trials: []Row{}, Failures: Failures(spec, s),
+	}
+	if warning := scaleWarning(spec); warning != "" {
+		r.Notes = append(r.Notes, warning)
 	}
 	for i := range s.Trials {
 		r.Trials = append(r.Trials, newRow(spec, s, i+1))
@@ -172,8 +175,12 @@ func counts(s Score) (rows [][]float64) {
 // compare holds rows that have come equally far against the first of them.
 func (r *Report) compare(spec *jobspec.Sweep, s State, rows []Row) {
 	best := s.Trials[rows[0].Trial-1].last()
-	alike, unpaired := []int{rows[0].Trial}, false
+	alike, unpaired, rescaled := []int{rows[0].Trial}, false, false
 	for i := 1; i < len(rows); i++ {
+		if !sameScale(spec, rows[i], rows[0]) {
+			rescaled = true
+			continue
+		}
 		d, paired := behind(s.Trials[rows[i].Trial-1].last(), best, rows[i].Within, rows[0].Within)
 		rows[i].Behind, unpaired = &d, unpaired || !paired
 		if d.Verdict == compare.Unclear {
@@ -183,6 +190,8 @@ func (r *Report) compare(spec *jobspec.Sweep, s State, rows []Row) {
 	switch {
 	case len(rows) == 1:
 		r.Verdict = rows[0].Name + " is the only trial that has come so far"
+	case rescaled:
+		r.Verdict = rows[0].Name + " has the lowest held-out loss, but other trials measure another loss, so it need not be the best"
 	case len(alike) == 1:
 		r.Verdict = fmt.Sprintf("%s is better than the next best, %s, by %.4f in held-out loss", rows[0].Name, rows[1].Name, rows[1].Behind.By)
 	default:
@@ -193,9 +202,6 @@ func (r *Report) compare(spec *jobspec.Sweep, s State, rows []Row) {
 	}
 	if len(best.Parts) < partsLeast {
 		r.Notes = append(r.Notes, fmt.Sprintf("data.validation has %s, too few to tell any trials apart; hold out a hundred or more", console.Plural(len(best.Parts), "example")))
-	}
-	if slices.ContainsFunc(spec.Keys, func(k jobspec.SweepKey) bool { return strings.HasPrefix(k.Path, "train.loss.") }) {
-		r.Notes = append(r.Notes, "keys of train.loss may change what the held-out loss measures, so the lowest need not be the best model; compare the first trials with skein eval")
 	}
 	if unpaired {
 		r.Notes = append(r.Notes, "some trials tokenize, pack or mask the held-out data differently: they are compared by their intervals alone, and losses over other tokens are not comparable")

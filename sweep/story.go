@@ -38,6 +38,9 @@ type Story struct {
 // Show tells what is new in a state. Failures are held back until some trial has a result: if all fail, the sweep's own
 // error gives the reason, once.
 func (s *Story) Show(now State) {
+	if warning := scaleWarning(s.Spec); warning != "" && len(s.told.Trials) == 0 && len(now.Trials) > 0 {
+		s.Emit(console.Note{Text: warning})
+	}
 	scored := false
 	for i, t := range now.Trials {
 		name, was := s.Spec.TrialName(i+1), Trial{}

@@ -253,3 +253,24 @@ func TestAKeyIsNotCreditedWithTheEffectOfAnother(t *testing.T) {
 		t.Errorf("%+v", keys)
 	}
 }
+
+func TestLossesOfAnotherScaleAreNotCalledWorse(t *testing.T) {
+	spec := specOf(t, "{keys: {train.loss.kind: [dpo, ipo], train.seed: [1, 2]}}")
+	var notes []string
+	story := &Story{Spec: spec, Emit: func(e console.Event) {
+		if note, ok := e.(console.Note); ok {
+			notes = append(notes, note.Text)
+		}
+	}}
+	loss := 0.0
+	r := NewReport("a", spec, play(t, spec, 1, func([]float64, int) (Score, string) { loss++; return measured(loss, 1, fmt.Sprint(loss)), "" }, story.Show))
+	if len(notes) != 1 || !strings.Contains(notes[0], "another train.loss.kind") || !slices.Contains(r.Notes, notes[0]) {
+		t.Errorf("at the start %q, at the end %q", notes, r.Notes)
+	}
+	if !strings.Contains(r.Verdict, "need not be the best") || r.Trials[1].Behind == nil || r.Trials[2].Behind != nil || r.Trials[3].Behind != nil {
+		t.Error(r.Text())
+	}
+	if changesScale(jobspec.SweepKey{Path: "train.loss.group"}) {
+		t.Error("the held-out reward does not depend on the group")
+	}
+}

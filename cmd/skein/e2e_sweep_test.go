@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -81,8 +82,32 @@ func TestTheWinnerOfASweepHasTheBitsOfItsJobFile(t *testing.T) {
 			if text := mustRun(t, j, "sweep", "tiny", "--job-file"); text != j.Read(t, r.JobFile) {
 				t.Errorf("skein sweep --job-file prints\n%s", text)
 			}
+			if page := mustRun(t, j, "report", "tiny", "--out", "-"); !strings.Contains(page, "<h1>tiny-"+r.Winner.Name+"</h1>") {
+				t.Errorf("the report of the sweep's name is not that of %s", r.Winner.Name)
+			}
 		})
 	}
+}
+
+func TestTrialsWithAnotherLossAreScoredByItAtEveryRung(t *testing.T) {
+	short.Skip(t)
+	t.Parallel()
+	j := sweepJob(t, "method: lora\nsweep: {halving: 3, keys: {train.optimizer.learningRate: [1e-4, 1e-3, 3e-3]}}")
+	j.Edit(t, "job.yaml", "  seed: 7", "  seed: 7\n  loss: {kind: dpo}")
+	for name, rows := range map[string]int{"train.jsonl": 60, "heldout.jsonl": 12} {
+		var b strings.Builder
+		for i := range rows {
+			fmt.Fprintf(&b, `{"question":"%s%d","chosen":"yes","rejected":"no"}`+"\n", name[:1], i)
+		}
+		j.Write(t, name, b.String())
+	}
+	r := sweepIn(t, mustRun(t, j, "train", "-f", "job.yaml", "-o", "json", "--set", "data.sequenceLength=64"))
+	for _, row := range r.Trials { // DPO's loss begins at ln 2, cross-entropy near 6
+		if len(row.Losses) == 0 || row.Losses[0] > 0.7 || row.Within == nil {
+			t.Fatal(r.Text())
+		}
+	}
+	trainsTheWinner(t, j, r, r.JobFile)
 }
 
 func TestAKilledSweepForgetsNoResult(t *testing.T) {

@@ -60,6 +60,9 @@ func findStore(ctx context.Context, std streams, cluster clusterFlags, word stri
 	case job != "" && (len(here) == 0 || job == word):
 		return storeOf(ctx, std, cluster, job)
 	case len(here) == 0:
+		if dirs := sweepsNamed(word); len(dirs) > 0 {
+			return storeIn(dirs[0])
+		}
 		if of := partsOfJob(word); len(of) > 0 {
 			return "", ambiguousError{fmt.Errorf("%s has no checkpoints of its own: name one of %s", word, strings.Join(of, ", "))}
 		}

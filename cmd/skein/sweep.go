@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -82,11 +83,7 @@ func findSweep(ctx context.Context, std streams, cfg sweepConfig) (result sweepR
 	}
 	dirs := []string{cfg.Sweep}
 	if !strings.ContainsAny(cfg.Sweep, `/\`) {
-		dirs = append(dirs, filepath.Join(defaultStore, cfg.Sweep))
-		all, _, _ := checkpoint.StoresOf(vfs.OS, defaultStore, cfg.Sweep+"-sweep") // none, if the store cannot be read
-		for i := len(all) - 1; i >= 0; i-- {
-			dirs = append(dirs, all[i])
-		}
+		dirs = append(append(dirs, filepath.Join(defaultStore, cfg.Sweep)), sweepsNamed(cfg.Sweep)...)
 	}
 	for _, dir := range dirs {
 		if !exists(filepath.Join(dir, journal.FileName)) {
@@ -104,6 +101,13 @@ func findSweep(ctx context.Context, std streams, cfg sweepConfig) (result sweepR
 		return sweepResult{}, ambiguousError{fmt.Errorf("there is no sweep %q in the cluster or in ./%s", cfg.Sweep, defaultStore)}
 	}
 	return sweepResult{}, ambiguousError{fmt.Errorf("there is no sweep %q in ./%s; name its folder, or its cluster with --coordinator", cfg.Sweep, defaultStore)}
+}
+
+// sweepsNamed lists the folders of a job's sweeps in the default store, the newest first.
+func sweepsNamed(name string) []string {
+	dirs, _, _ := checkpoint.StoresOf(vfs.OS, defaultStore, name+"-sweep") // none, if the store cannot be read
+	slices.Reverse(dirs)
+	return slices.DeleteFunc(dirs, func(dir string) bool { return !exists(filepath.Join(dir, journal.FileName)) })
 }
 
 // winnerStore is the store of the winner of the sweep in a folder; "" if there is no such sweep, or no winner.
