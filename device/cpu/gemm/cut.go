@@ -50,6 +50,7 @@ type cut struct {
 	groups      int
 	blockPanels int // panels in a piece
 	blocks      int
+	lanes       int // not 0: there is one group, whose blocks are in so many lanes, see setFew
 
 	leftBytes, rightBytes, sumBytes int // scratch of one worker; the right operand's is a slice of a panel, and half of one
 }

@@ -198,6 +198,7 @@ func (g *Products) Linear(p kernel.Pool, y, x kernel.Matrix, w *kernel.Weight, b
 func (g *Products) setLinear(p kernel.Pool, y, x kernel.Matrix, w *kernel.Weight, bias, add kernel.Matrix) {
 	g.task = task{engine: g.engine(w.DT), left: x, rightRows: true, out: y, bias: bias, add: add, seq: w.In, k: w.In}
 	g.setWeight(p, w, device.FormForward, w.Out)
+	g.task.setFew(p.Workers())
 }
 
 // setWeight makes a form of a weight the right operand of the task, which has n columns.
@@ -262,7 +263,7 @@ func (g *Products) run(p kernel.Pool, ws []byte) {
 	t.workerBytes = t.scratchBytes()
 	checkWorkspace(ws, int64(t.workerBytes)*int64(p.Workers()))
 	t.scratch = unsafe.Pointer(&ws[0])
-	g.turns.begin(t.cut.groups, p.Workers())
+	g.turns.begin(max(t.cut.groups, t.cut.lanes), p.Workers())
 	t.turns, t.past = &g.turns, t.add.P == nil && t.out.Rows*t.out.Cols*int(t.out.DT.Size()) >= pastBytes
 	p.Run(t.cut.pieces(), t)
 }

@@ -11,6 +11,7 @@ import (
 type task struct {
 	engine engine
 	cut    cut
+	few    fewKernel
 
 	left       kernel.Matrix
 	transposed bool           // left is stored [k, m]
@@ -73,16 +74,12 @@ const readPanels = 32
 func (t *task) Piece(_, worker int) {
 	c := &t.cut
 	p := piece{task: t, g: c.g}
-	group, block, again := t.turns.take(worker, c.blocks)
-	p.r0 = group * c.groupRows
-	p.rows = min(c.groupRows, c.m-p.r0)
-	p.j0 = block * c.blockPanels
-	p.j1 = min(p.j0+c.blockPanels, panels(c.n))
+	again := p.take(worker)
 	p.a = unsafe.Add(t.scratch, worker*t.workerBytes)
 	p.b = unsafe.Add(p.a, c.leftBytes)
 	p.half = unsafe.Add(p.b, c.rightBytes/3*2)
 	p.s = unsafe.Add(p.b, c.rightBytes)
-	p.rightElement, p.stores = t.engine.rightSize(), t.engine.stores() && len(t.thin) == 0
+	p.rightElement, p.stores = t.engine.rightSize(), t.engine.stores() && len(t.thin) == 0 && t.few == bySlices
 	if t.wide {
 		p.rightElement = t.engine.wideSize()
 	}
@@ -100,6 +97,10 @@ func (t *task) Piece(_, worker int) {
 		p.beginLow(unsafe.Add(p.packedTails, 2*tailBytes(t.tails, c.groupRows)))
 	}
 	p.again = again
+	if t.few == byDotRow {
+		p.dotRow()
+		return
+	}
 	if !t.blocked {
 		p.block(0, t.k, t.right)
 		return
@@ -110,6 +111,20 @@ func (t *task) Piece(_, worker int) {
 		off += panels(c.n) * 32 * roundUp(end-first, p.g.kUnit) * p.rightElement
 		first = end
 	}
+}
+
+// take gives the piece its rows and panels. again tells whether the worker's piece before had the same rows.
+func (p *piece) take(worker int) (again bool) {
+	c := &p.cut
+	if c.lanes > 0 {
+		return p.takeInLane(worker)
+	}
+	group, block, again := p.turns.take(worker, c.blocks)
+	p.r0 = group * c.groupRows
+	p.rows = min(c.groupRows, c.m-p.r0)
+	p.j0 = block * c.blockPanels
+	p.j1 = min(p.j0+c.blockPanels, panels(c.n))
+	return again
 }
 
 // block computes the sum over k in [k0, k1) and stores it. right is the start of its right operand.
@@ -168,6 +183,10 @@ func (p *piece) panel(j, first, end int) unsafe.Pointer {
 	s := p.s
 	if p.sumPerPanel {
 		s = unsafe.Add(s, (j-p.j0)*p.cut.sumBytes/p.cut.blockPanels)
+	}
+	if p.few == byWeightRow && (j+1)*32 <= p.cut.n {
+		p.weightRows(j, first, end, s)
+		return s
 	}
 	for k := first; k < end; k += p.length {
 		n := roundUp(min(p.length, end-k), p.g.kUnit)
