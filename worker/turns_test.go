@@ -16,7 +16,8 @@ func TestAdaptersThatFailAtOnceAreTriedOnce(t *testing.T) {
 		for range 257 {
 			left = append(left, &localRun{run: run{ResolvedJob: &admit.ResolvedJob{}}, name: "one"}) // no trainer can be made of it
 		}
-		_, err := new(together).train(t.Context(), &trainer.Base{}, left, 256)
+		_, errs := trainOver(t.Context(), &trainer.Base{}, left, 256)
+		err := new(together).failure(left, errs)
 		if err == nil || strings.Count(err.Error()+"\n", "one: ") != len(left) {
 			t.Fatalf("%d adapters have failed: %v", len(left), err)
 		}
