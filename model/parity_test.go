@@ -287,6 +287,7 @@ var mutants = []struct {
 	{"granite4-h", "no bias on the convolution", map[string]any{"mamba_conv_bias": false}},
 	{"nemotron-h", "no least step", map[string]any{"time_step_min": 0.001}},
 	{"lfm2", "no biases", map[string]any{"conv_bias": false}},
+	{"lfm3", "window + 1", map[string]any{"sliding_window": 8}},
 	{"granite4", "no rotation", map[string]any{"position_embedding_type": "nope"}},
 	{"hunyuan", "no alpha", map[string]any{"rope_scaling": nil}},
 	{"qwen3", "epsilon × 10", map[string]any{"rms_norm_eps": 1e-2}},

@@ -36,6 +36,7 @@ var published = [][2]string{
 	{"mistral", "Mistral 7B, Nemo, Small (text); Ministral 8B"},
 	{"qwen3_5_moe", "Qwen3.5 and 3.6 35B-A3B, and the larger mixtures"},
 	{"lfm2", "LFM2 and LFM2.5, 350M to 2.6B"},
+	{"lfm3", "LFM3"},
 	{"qwen3_vl", "Qwen3-VL 2B to 32B"},
 	{"qwen2_5_vl", "Qwen2.5-VL"},
 	{"phi3", "Phi-3 and Phi-3.5 (mini, medium), Phi-4 and Phi-4-mini"},

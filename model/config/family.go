@@ -242,7 +242,7 @@ var families = map[string]family{
 			"bos_token_id": 0, "eos_token_id": 2, "pad_token_id": 1}`,
 		constant: map[string]string{"attention_dropout": "0.0", "residual_dropout": "0.0"},
 	},
-	"qwen3_5_text": qwen35, "qwen3_5_moe_text": qwen35MoE, "lfm2": lfm2, graniteHybridType: graniteHybrid, nemotronType: nemotron,
+	"qwen3_5_text": qwen35, "qwen3_5_moe_text": qwen35MoE, "lfm2": lfm2, "lfm3": lfm3, graniteHybridType: graniteHybrid, nemotronType: nemotron,
 	"granite": {
 		architecture: "GraniteForCausalLM", names: llamaNames, features: gated,
 		keys: []key{attentionBias, mlpBias, embeddingMultiplier, residualMultiplier, attentionMultiplier, logitsScaling},

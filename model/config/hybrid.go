@@ -86,6 +86,19 @@ var lfm2 = family{
 	constant: map[string]string{"block_auto_adjust_ff_dim": "false", "block_ffn_dim_multiplier": "1.0", "block_multiple_of": "256"}, // llama.cpp's converter needs all three
 }
 
+var lfm3 = family{
+	architecture: "Lfm3ForCausalLM", hybrid: lfmHybrid, windows: typedWindows, ropes: true, keys: []key{attentionBias},
+	features:   gated.with(func(f *Features) { f.QKNorm, f.OutputGate = EachHead, HeadGate }),
+	names:      lfmNames.renamed(modules{Gate: "self_attn.gate_proj", AttentionNormAfter: "post_operator_norm", MLPNormAfter: "post_ffn_norm"}),
+	keyAliases: map[string]string{"rms_norm_eps": "norm_eps"},
+	defaults: `{"num_key_value_heads": 4, "head_dim": 128, "max_position_embeddings": 128000, "norm_eps": 1e-5, "tie_word_embeddings": true, "conv_L_cache": 7,
+		"sliding_window": 256, "rope_parameters": {"sliding_attention": {"rope_theta": 10000.0},
+			"full_attention": {"rope_type": "proportional", "partial_rotary_factor": 0.5, "rope_theta": 1000000.0}},
+		"bos_token_id": 124894, "eos_token_id": 124900, "pad_token_id": 124893}`,
+	ignored:  []string{"hidden_act"},
+	constant: map[string]string{"attention_dropout": "0.0"},
+}
+
 // mambaModules are the names of a Mamba-2 mixer's modules.
 func mambaModules(block string) modules {
 	return modules{Query: block + "in_proj", Output: block + "out_proj", Conv: block + "conv1d", MixerNorm: block + "norm",

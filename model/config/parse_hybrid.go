@@ -48,7 +48,21 @@ func (o *object) prepareHybrid(name string) {
 		o.set("rope_theta", 10000) // nothing is rotated, so no export has a base
 	case name == "lfm2":
 		o.adjustWidth()
+	case name == "lfm3" && !o.present("layer_types"):
+		o.set("layer_types", lfm3Layers(o.integer("num_hidden_layers", 0)))
 	}
+}
+
+// lfm3Layers are the layer_types of an LFM3 that names none: every second layer but the first has attention, global and local in turn.
+func lfm3Layers(n int) []string {
+	types := make([]string, min(max(n, 0), layersMax))
+	for i := range types {
+		types[i] = [4]string{"sliding_attention", "conv", "full_attention", "conv"}[i%4]
+		if i == 0 {
+			types[i] = "conv"
+		}
+	}
+	return types
 }
 
 // adjustWidth replaces LFM2's intermediate_size by the width that its MLP has.

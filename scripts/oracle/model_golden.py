@@ -176,6 +176,8 @@ MODELS = {
     "qwen3_5-moe": dict(MIXTURE, **DELTA_NET, **QWEN_EXPERTS, model_type="qwen3_5_moe_text", architectures=["Qwen3_5MoeForCausalLM"], attention_bias=True),
     "lfm2": dict(MIXTURE, model_type="lfm2", architectures=["Lfm2ForCausalLM"], num_hidden_layers=3, full_attn_idxs=[1], norm_eps=1e-3, conv_bias=True,
         block_ff_dim=25, block_ffn_dim_multiplier=1.1, block_multiple_of=7),
+    "lfm3": dict(MIXTURE, model_type="lfm3", architectures=["Lfm3ForCausalLM"], num_hidden_layers=5, norm_eps=1e-3, head_dim=8, sliding_window=7, rope_theta=None,
+        rope_parameters=GEMMA4["rope_parameters"]),
     "granite4-h": dict(GRANITE_H, num_local_experts=0, num_experts_per_tok=0, time_step_limit=[0.4, 1.0], mamba_n_groups=2, mamba_proj_bias=True),
     "granite4-h-moe": dict(GRANITE_H, num_local_experts=3, num_experts_per_tok=2, intermediate_size=7),
     "nemotron-h": dict(NEMOTRON, hybrid_override_pattern="M-*-"),
@@ -336,6 +338,8 @@ def stored(m, name, t):
     name = name.replace("model.language_model.", "model.").removeprefix("language_model.")
     if m.config.model_type == "nemotron_h":
         name = name.replace("model.", "backbone.")
+    if m.config.model_type == "lfm3":
+        name = name.replace(".g_proj.", ".gate_proj.")
     if m.config.model_type == "gpt_neox":
         name = name.replace("lm_head", "embed_out")
     gate, up, down = "gate_proj", "up_proj", "down_proj"
