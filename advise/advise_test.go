@@ -82,6 +82,16 @@ func TestTheAdviceFollowsFromTheTrials(t *testing.T) {
 	}
 }
 
+func TestALevelScoreIsNotCalledFlatWhileTheLossFalls(t *testing.T) {
+	m := match(t)
+	e := evidence{metric: m, rows: 94, trials: []Trial{trial(m, WayPrompt, 0, 8, 0, 3), trial(m, WayRetrieve, 80, 8, 100, 3),
+		trial(m, WayAdapter, 6, 8, 37.5, 2.2), trial(m, WayAdapter, 12, 8, 37.5, 0.7)}}
+	text := strings.Join(decide(e).Reasons, " ")
+	if strings.Contains(text, "flat") || !strings.Contains(text, "the loss still falls") || !strings.Contains(text, "interval is too narrow with 8 questions") {
+		t.Error(text)
+	}
+}
+
 func TestAPowerLawIsProjectedAndFewQuestionsWidenIt(t *testing.T) {
 	m := match(t)
 	law := func(rows int) float64 { return 100 - 400/math.Sqrt(float64(rows)) }

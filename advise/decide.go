@@ -109,10 +109,13 @@ func decide(e evidence) Advice {
 }
 
 func chance(d compare.Difference) string {
-	if d.Verdict == compare.Unclear {
-		return fmt.Sprintf("may be chance (p = %.2f)", d.Chance)
+	switch {
+	case d.Verdict != compare.Unclear:
+		return "is more than chance"
+	case d.Within.Low > 0 || d.Within.High < 0:
+		return fmt.Sprintf("may still be chance (p = %.2f), as such an interval is too narrow", d.Chance)
 	}
-	return "is more than chance"
+	return fmt.Sprintf("may be chance (p = %.2f)", d.Chance)
 }
 
 // decideByLoss is for plain text, which has no questions to prompt for.
@@ -174,6 +177,9 @@ func (e evidence) moreRows(adapter, rival Trial) (sentences []string) {
 	}
 	far := list[len(list)-1]
 	if gain := math.Abs(far.Score - adapter.Score); !e.metric.Open && gain < 1 || e.metric.Open && gain < 0.01*adapter.Score {
+		if tried := e.of(WayAdapter); lossFalls(adapter, tried[len(tried)-2]) {
+			return []string{"The score is level, but the loss still falls with more rows. They may well help; trials this small (--rows) cannot say by how much."}
+		}
 		return []string{fmt.Sprintf("The curve is flat: it promises no gain from more rows (%s for %s).", e.span(far), rowsText(far.Rows))}
 	}
 	for _, p := range list {

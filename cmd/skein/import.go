@@ -46,6 +46,7 @@ template, or change the type of such a folder. An adapter is merged into its bas
 F32, F16, BF16, Q2_K to Q8_0 and IQ4 are read. DIR must not exist, and is written
 atomically.`,
 		Example: `  skein import SmolLM2-135M-Instruct.Q4_1.gguf ./SmolLM2-135M-Instruct
+  skein import HuggingFaceTB/SmolLM2-135M-Instruct ./SmolLM2-135M-Instruct    # from the hub
   skein import model.gguf ./model-fp32 --dtype fp32`,
 		Args: args("MODEL", "DIR"),
 		RunE: func(c *cobra.Command, args []string) error {
