@@ -266,7 +266,7 @@ linear: ## N=50 kills and partitions of coordinators under clients; one order mu
 	@SKEIN_LINEAR="$${N:-50}" SKEIN_LINEAR_SEED=$(SEED) go test -v -tags invariants -count=1 -timeout 60m -run 'Linearizable' ./coordinator/linear
 
 .PHONY: sim
-sim: ## SEED=n plays one schedule of the simulated cluster with its trace; without, N (a million) from FROM (1) on
+sim: ## SEED=n plays one schedule of the simulated cluster with its trace; without, N (a million) from FROM (1) on; SERVICES=1: each with a service
 	@if [ -n "$(SEED)" ]; then SEED=$(SEED) go test -tags invariants -count=1 -run TestEverySchedule -v ./sim; \
 	else SKEIN_SIM="$${N:-1000000} $${FROM:-1}" go test -tags invariants -count=1 -timeout 24h -run TestEverySchedule -v ./sim; fi
 

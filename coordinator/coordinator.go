@@ -220,6 +220,7 @@ func Start(c Config) (*Coordinator, error) {
 	skeinv1.RegisterJobsServer(co.server, jobs{Coordinator: co})
 	skeinv1.RegisterHistoriesServer(co.server, histories{jobs: jobs{Coordinator: co}})
 	skeinv1.RegisterSweepsServer(co.server, sweeps{Coordinator: co})
+	skeinv1.RegisterServicesServer(co.server, services{Coordinator: co})
 	skeinv1.RegisterWorkersServer(co.server, workers{Coordinator: co})
 	skeinv1.RegisterClusterServer(co.server, cluster{Coordinator: co})
 	co.done.Go(co.loop)

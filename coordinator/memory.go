@@ -86,11 +86,12 @@ func (m *memory) connect(now time.Time, lease time.Duration, worker, incarnation
 	return session, nil
 }
 
-// runs notes by which name this process finds a worker's, if it is on the same machine.
-func (m *memory) runs(worker string, session uint64, process string) {
+// runs notes by which name this process finds a worker's, if it is on the same machine, and which services it runs.
+func (m *memory) runs(worker string, session uint64, process string, features []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.heard.Runs(worker, session, process)
+	m.heard.Offers(worker, session, features)
 }
 
 // disconnect ends a session, unless a later one has taken its place.

@@ -18,6 +18,9 @@ import (
 // users are the roles that look after jobs. Coordinators do so for those who use their page, see servePage.
 var users = []pki.Role{pki.Client, pki.Admin, pki.Coordinator}
 
+// routers are the roles that may see where replicas answer.
+var routers = []pki.Role{pki.Client, pki.Admin, pki.Coordinator, pki.Router}
+
 // mayCall lists the roles that may call a method, service by service. Methods that are not listed may
 // be called by nobody. Without TLS, on loopback, there are no roles.
 var mayCall = map[string][]pki.Role{
@@ -35,6 +38,13 @@ var mayCall = map[string][]pki.Role{
 	skeinv1.Sweeps_SubmitSweep_FullMethodName: {pki.Client, pki.Admin},
 	skeinv1.Sweeps_GetSweep_FullMethodName:    users,
 	skeinv1.Sweeps_ListSweeps_FullMethodName:  users,
+
+	skeinv1.Services_Deploy_FullMethodName:         {pki.Client, pki.Admin},
+	skeinv1.Services_ScaleService_FullMethodName:   users,
+	skeinv1.Services_RemoveService_FullMethodName:  users,
+	skeinv1.Services_GetService_FullMethodName:     routers,
+	skeinv1.Services_ListServices_FullMethodName:   routers,
+	skeinv1.Services_WatchEndpoints_FullMethodName: routers,
 
 	skeinv1.Workers_Session_FullMethodName:  {pki.Worker},
 	skeinv1.Workers_Prepared_FullMethodName: {pki.Worker},

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -101,21 +100,7 @@ const featuresPatience = 2 * time.Second
 // withoutSweeps lists the members that say that they do not know sweeps. An older coordinator would stop at the first entry
 // about one, and an older worker would refuse its trials. A member that does not answer is not held against the sweep.
 func (c *Coordinator) withoutSweeps(ctx context.Context, s *fsm.State) (older []string) {
-	members, _ := c.node.Members() // without them the proposal fails too
-	found := make([]string, len(members))
-	var asked sync.WaitGroup
-	for i, m := range members {
-		if m.ID == c.config.ID {
-			continue
-		}
-		asked.Go(func() {
-			if st, err := c.statusOf(ctx, m.Address); err == nil && !slices.Contains(st.GetFeatures(), skeinv1.FeatureSweeps) {
-				found[i] = fmt.Sprintf("coordinator %s (build %s)", m.ID, st.GetBuild())
-			}
-		})
-	}
-	asked.Wait()
-	older = slices.DeleteFunc(found, func(text string) bool { return text == "" })
+	older = c.without(ctx, skeinv1.FeatureSweeps)
 	for _, w := range s.ByName() {
 		if r := c.leading(); r != nil && r.lacks(w.Name, skeinv1.FeatureSweeps) {
 			older = append(older, fmt.Sprintf("worker %s (build %s)", w.Name, w.Build))

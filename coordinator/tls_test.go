@@ -186,7 +186,7 @@ func TestCertificatesThatACoordinatorCannotServeWithAreRefusedAtItsStart(t *test
 // methods lists every method that a coordinator serves.
 func methods() []string {
 	var list []string
-	for _, d := range []grpc.ServiceDesc{skeinv1.Jobs_ServiceDesc, skeinv1.Histories_ServiceDesc, skeinv1.Sweeps_ServiceDesc, skeinv1.Workers_ServiceDesc, skeinv1.Cluster_ServiceDesc} {
+	for _, d := range []grpc.ServiceDesc{skeinv1.Jobs_ServiceDesc, skeinv1.Histories_ServiceDesc, skeinv1.Sweeps_ServiceDesc, skeinv1.Services_ServiceDesc, skeinv1.Workers_ServiceDesc, skeinv1.Cluster_ServiceDesc} {
 		for _, m := range d.Methods {
 			list = append(list, "/"+d.ServiceName+"/"+m.MethodName)
 		}
@@ -211,7 +211,7 @@ func TestEveryMethodSaysWhoMayCallIt(t *testing.T) {
 
 // call makes an empty call of a method, as far as the role check.
 func call(ctx context.Context, conn grpc.ClientConnInterface, method string) error {
-	for _, d := range []grpc.ServiceDesc{skeinv1.Jobs_ServiceDesc, skeinv1.Histories_ServiceDesc, skeinv1.Workers_ServiceDesc, skeinv1.Cluster_ServiceDesc} {
+	for _, d := range []grpc.ServiceDesc{skeinv1.Jobs_ServiceDesc, skeinv1.Histories_ServiceDesc, skeinv1.Services_ServiceDesc, skeinv1.Workers_ServiceDesc, skeinv1.Cluster_ServiceDesc} {
 		for _, m := range d.Streams {
 			if "/"+d.ServiceName+"/"+m.StreamName != method {
 				continue

@@ -64,7 +64,7 @@ func (s workers) Session(stream skeinv1.Workers_SessionServer) error {
 		return status.Error(codes.AlreadyExists, err.Error())
 	}
 	defer func() { leadership.disconnect(time.Now(), hello.GetWorker(), session) }()
-	leadership.runs(hello.GetWorker(), session, hello.GetProcess())
+	leadership.runs(hello.GetWorker(), session, hello.GetProcess(), hello.GetFeatures())
 	leadership.offers(hello.GetWorker(), hello.GetFeatures())
 	if err := s.register(ctx, hello); err != nil {
 		return err
@@ -171,6 +171,9 @@ func (s workers) listen(stream skeinv1.Workers_SessionServer, r *leadership, h *
 		case *skeinv1.WorkerMessage_Heartbeat:
 			if len(what.Heartbeat.GetDataSets()) > dataSetsMax || tooLong(what.Heartbeat.GetDataSets()...) || tooLong(what.Heartbeat.GetJob(), what.Heartbeat.GetKeeps(), what.Heartbeat.GetWarm()) {
 				return status.Errorf(codes.InvalidArgument, "a heartbeat with %d data sets, or with names that are too long", len(what.Heartbeat.GetDataSets()))
+			}
+			for _, replica := range what.Heartbeat.GetReplicas() {
+				replica.Error = line(replica.GetError())
 			}
 			r.heartbeat(time.Now(), h.GetWorker(), session, what.Heartbeat)
 		case *skeinv1.WorkerMessage_Progress:

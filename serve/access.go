@@ -13,6 +13,9 @@ import (
 
 // admit returns the named key of a request, if it has one, and refuses whoever knows no key.
 func (s *Server) admit(r *http.Request) (*apiKey, error) {
+	if s.Trusted {
+		return nil, nil
+	}
 	if s.Key == "" && s.keys == nil {
 		return nil, admitLocal(r)
 	}

@@ -52,7 +52,7 @@ func TestAdminsLoadAndUnloadWhatLiesInOneFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	keys := writeFile(t, j.Path("keys.json"), `[{"name":"admin","key":"admin","admin":true},{"name":"user","key":"user"},{"name":"team","key":"team","admin":true,"models":["team-*"]}]`)
-	_, web := configured(t, Config{Options: Options{KeyFile: keys, LoadFrom: j.Path("shelf")}, Models: []Source{{"plain", j.Path("model")}},
+	_, web := configured(t, Config{Options: Options{KeyFile: keys, LoadFrom: j.Path("shelf")}, Models: []Source{{Name: "plain", Path: j.Path("model")}},
 		Adapters: []inference.Adapter{{Name: "fixed", Path: j.Path("shelf/tuned")}, {Name: "blank", Path: j.Path("shelf/blank")}}})
 	ask := func(model string) string { return verdictOf(t, web, model, bearer("user")...) }
 	plain, tuned, blank, gone := ask("plain"), ask("fixed"), ask("blank"), "model_not_found"
@@ -104,7 +104,7 @@ func TestAdminsLoadAndUnloadWhatLiesInOneFolder(t *testing.T) {
 func TestAModelIsUnloadedAfterItsLastAnswer(t *testing.T) {
 	t.Parallel()
 	j := workertest.New(t)
-	s, web := configured(t, Config{Options: Options{LoadFrom: j.Dir}, Models: []Source{{"tiny", j.Path("model")}}})
+	s, web := configured(t, Config{Options: Options{LoadFrom: j.Dir}, Models: []Source{{Name: "tiny", Path: j.Path("model")}}})
 	resume, e := pause(t, s), s.served()[0].engine
 	taken := send(t, web, http.MethodPost, "/v1/chat/completions", chatBody("sea", `,"stream":true`))
 	unloaded := make(chan string, 1)
@@ -133,7 +133,7 @@ func TestThreeHundredClientsWhileAdaptersComeAndGo(t *testing.T) {
 	t.Parallel()
 	const clients, names = 300, 6
 	j := shelf(t)
-	s, web := configured(t, Config{Models: []Source{{"plain", j.Path("model")}},
+	s, web := configured(t, Config{Models: []Source{{Name: "plain", Path: j.Path("model")}},
 		Options: Options{LoadFrom: j.Path("shelf"), AdaptersMax: 3, Engine: engine.Config{Batch: 16, Queue: QueueMax, PrefixCacheBytes: 1 << 20}}})
 	web.Client().Transport.(*http.Transport).MaxIdleConnsPerHost = clients
 	change := func(route, body string, args ...any) {

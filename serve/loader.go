@@ -50,11 +50,11 @@ func (c Config) load(ctx context.Context, source Source, later bool) (_ []Model,
 			_ = env.Device.Close() // nothing was written through it
 		}
 	}()
-	if source.Path, _, err = admit.FetchModel(ctx, env, source.Path, ""); err != nil {
+	if source.Path, source.Base, err = admit.FetchModel(ctx, env, source.Path, source.Base); err != nil {
 		return nil, "", err
 	}
 	base := len(c.Adapters) > 0 || c.AdapterDir != ""
-	if c.loadsAdapters() {
+	if c.loadsAdapters() && source.Base == "" {
 		whole, err := c.inspect(env, source.Path, later)
 		if err != nil {
 			return nil, "", err
@@ -65,7 +65,7 @@ func (c Config) load(ctx context.Context, source Source, later bool) (_ []Model,
 	if base {
 		models, err = c.loadBase(ctx, env, source)
 	} else {
-		models[0].Loaded, err = inference.Load(ctx, env, source.Path, "", c.Context, c.Precision)
+		models[0].Loaded, err = inference.Load(ctx, env, source.Path, source.Base, c.Context, c.Precision)
 	}
 	if err != nil {
 		return nil, "", err

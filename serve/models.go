@@ -20,6 +20,11 @@ func indexOf(models []*servedModel, name string) int {
 	return slices.IndexFunc(models, func(m *servedModel) bool { return m.Name == name })
 }
 
+// hiddenPrefix begins the name of a base that is loaded for its adapters alone. No request gets it, and no list shows it.
+const hiddenPrefix = " base "
+
+func (m *servedModel) hidden() bool { return strings.HasPrefix(m.Name, hiddenPrefix) }
+
 // hold returns one of the served models, which is not freed until ctx ends; nil: there is none of that name.
 func (s *Server) hold(ctx context.Context, name string) *servedModel {
 	s.mu.RLock()
@@ -50,7 +55,7 @@ func (s *Server) model(ctx context.Context, name string) (*servedModel, error) {
 
 func (s *Server) firstAllowed(ctx context.Context) string {
 	for _, m := range s.served() {
-		if keyOf(ctx).allows(m.Name) {
+		if keyOf(ctx).allows(m.Name) && !m.hidden() {
 			return m.Name
 		}
 	}
@@ -72,7 +77,7 @@ func aliases(name string) []string {
 
 // find returns a model that the request's key may use, and holds it until ctx ends; nil: there is none of that name.
 func (s *Server) find(ctx context.Context, name string) (*servedModel, error) {
-	if keyOf(ctx).allows(name) {
+	if keyOf(ctx).allows(name) && !strings.HasPrefix(name, hiddenPrefix) {
 		if m := s.hold(ctx, name); m != nil {
 			return m, nil
 		}
@@ -150,7 +155,7 @@ func (s *Server) infos(ctx context.Context) []modelInfo {
 		}
 	}
 	for _, m := range models {
-		add(m.info(), keyOf(ctx).allows(m.Name))
+		add(m.info(), keyOf(ctx).allows(m.Name) && !m.hidden())
 	}
 	for _, m := range models {
 		for _, a := range m.pool.infos() {
@@ -170,7 +175,7 @@ func (s *Server) infos(ctx context.Context) []modelInfo {
 // adapterInfo describes an adapter over the model, loaded or not.
 func (m *servedModel) adapterInfo(name, dir string, created int64) modelInfo {
 	a := m.info()
-	a.ID, a.Parent, a.Root, a.Created = name, m.Name, dir, created
+	a.ID, a.Parent, a.Root, a.Created = name, strings.TrimPrefix(m.Name, hiddenPrefix), dir, created
 	return a
 }
 

@@ -45,10 +45,15 @@ type Config struct {
 	Env func() (admit.Env, error)
 	// Ready is called once, when requests are answered, with the address that ends in /v1; may be nil.
 	Ready func(url string, models []string)
+
+	replica bool // of a service: the leader names the models
 }
 
 // Source is a model under the name by which requests ask for it. Path is a folder, a GGUF file or a name of the hub.
-type Source struct{ Name, Path string }
+type Source struct {
+	Name, Path string
+	Base       string // of an adapter; "": the one that it names
+}
 
 // Validate names what a server can not be run with, in the words of `skein serve`.
 func (c Config) Validate() error {
@@ -100,7 +105,9 @@ func (c Config) Validate() error {
 }
 
 // loadsAdapters tells whether adapters may be loaded while the server runs.
-func (c Config) loadsAdapters() bool { return c.AdapterDir != "" || c.LoadFrom != "" || c.Train != nil }
+func (c Config) loadsAdapters() bool {
+	return c.AdapterDir != "" || c.LoadFrom != "" || c.Train != nil || c.replica
+}
 
 // Run loads the models and answers requests until ctx ends. Then it drains.
 func Run(ctx context.Context, c Config) (err error) {

@@ -35,6 +35,7 @@ type Model struct {
 // Options say how requests are answered.
 type Options struct {
 	Key         string                                       // admits a request; without it and KeyFile this machine may ask
+	Trusted     bool                                         // every request is admitted: whoever passes it on has checked the caller
 	KeyFile     string                                       // named keys with their limits
 	Engine      engine.Config                                // of each model
 	AdapterDir  string                                       // its folders are adapters over the first model, which [inference.LoadBeside] has loaded; "": none
@@ -99,7 +100,10 @@ type Server struct {
 // New makes a server of loaded models, and closes them with itself. The first model answers where a request names none.
 func New(models []Model, o Options) (_ *Server, err error) {
 	s := &Server{Options: o, mux: http.NewServeMux(), registry: monitor.NewRegistry(), inFlight: inFlight{idle: make(chan struct{})},
-		first: models[0].Name, loading: make(chan struct{}, 1)}
+		loading: make(chan struct{}, 1)}
+	if len(models) > 0 {
+		s.first = models[0].Name
+	}
 	s.running, s.stop = context.WithCancel(context.Background())
 	for _, n := range models {
 		s.models = append(s.models, s.newModel(n))

@@ -84,7 +84,7 @@ func TestAKeySeesOnlyItsOwnFilesJobsAndTunedModels(t *testing.T) {
 	keys := writeFile(t, j.Path("keys.json"), `[{"name":"ana","key":"ana","models":["gpt-4o-mini"]},{"name":"bo","key":"bo"},{"name":"all","key":"all","models":["*"]},
 		{"name":"app","key":"app","models":["ft:gpt-4o-mini-2024-07-18:ana:*"],"train":false}]`)
 	s, web := configured(t, Config{Options: Options{Key: "own", KeyFile: keys}, Train: &finetuning.Config{Dir: j.Path("jobs"), Train: trainHere},
-		Models: []Source{{"other", j.Path("model")}, {"gpt-4o-mini", j.Path("model")}, {"blank", j.Path("blank")}}})
+		Models: []Source{{Name: "other", Path: j.Path("model")}, {Name: "gpt-4o-mini", Path: j.Path("model")}, {Name: "blank", Path: j.Path("blank")}}})
 	call := func(key, method, path, body string, header ...string) (status int, answer map[string]any) {
 		res := send(t, web, method, path, body, append(header, bearer(key)...)...)
 		_ = json.Unmarshal([]byte(rest(t, res)), &answer) // a file's content is none

@@ -30,6 +30,8 @@ type process struct {
 	keep    keep
 	warms   int                 // how often the process was told to stop making ready
 	reports map[agent.Task]bool // tasks whose report is on its way
+
+	replicas []*replica
 }
 
 // session is a worker's connection to a leader.
@@ -104,6 +106,7 @@ func (p *process) connect() {
 		retry() // another process of the same name has a session
 		return
 	}
+	r.Offers(p.name, number, []string{skeinv1.KindFeature(skeinv1.KindModel)})
 	s := &session{p: p, leadership: r, number: number, at: w.now}
 	p.session = s
 	if !c.state.Is(p.name, p.incarnation) {
@@ -132,12 +135,13 @@ func (p *process) beat(s *session) {
 // tell sends a heartbeat with the worker's task.
 func (p *process) tell(s *session) {
 	t, warm, keeps := p.state.Running(), p.state.Ready(), p.state.Keeps()
+	replicas := p.replicaStatus()
 	p.w.after(p.w.latency(), func() {
 		r := s.leadership
 		if p.cutOff || p.session != s || r.c.leadership != r {
 			return
 		}
-		beat := &skeinv1.Heartbeat{Job: t.Job, Generation: t.Generation, Preparation: t.Preparation, Warm: warm, Keeps: &keeps, DataSets: []string{dataHash}}
+		beat := &skeinv1.Heartbeat{Job: t.Job, Generation: t.Generation, Preparation: t.Preparation, Warm: warm, Keeps: &keeps, DataSets: []string{dataHash}, Replicas: replicas}
 		if r.Heartbeat(r.c.clock(), p.name, s.number, beat) {
 			r.wake()
 		}
@@ -205,6 +209,7 @@ func (p *process) disconnected(s *session) {
 // ordered passes orders on to the worker's state.
 func (p *process) ordered(s *session, o *skeinv1.Orders) {
 	if p.session == s {
+		p.follow(o.GetReplicas())
 		p.step(agent.Ordered{Orders: o})
 	}
 }

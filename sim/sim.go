@@ -15,7 +15,8 @@
 //     workers hold all of its state.
 //
 // In the end the job must be done. In some schedules a second job wants the same workers: it came before or comes
-// later, with another priority or the same, and may be canceled.
+// later, with another priority or the same, and may be canceled. With Config.Services a service wants them too:
+// it never has more than one replica too many, none is released before it has stopped, and in the end all answer.
 package sim
 
 import (
@@ -36,6 +37,8 @@ type Config struct {
 	// Racks, if it is not 0, is how many racks of eight workers there are. One loses its power while a mirrored job trains on
 	// all of them, and nothing else fails.
 	Racks int
+	// Services adds a service, with faults of its own.
+	Services bool
 }
 
 // Counts is how often each kind of event happened. A set of runs must have seen all kinds.
@@ -66,6 +69,9 @@ func Run(c Config) (r Result, err error) {
 	} else {
 		w.build()
 		w.strike()
+		if c.Services {
+			w.deploy()
+		}
 	}
 	for w.bad == nil && !w.over() {
 		if w.events++; w.events > most {
@@ -94,6 +100,7 @@ type world struct {
 	unfenced bool
 	training
 	jobs         []*job
+	service      *service // nil: there is none
 	truth        *truth
 	table        shard.Table
 	log          journal
@@ -131,9 +138,9 @@ func (w *world) job(id string) *job {
 	return w.jobs[slices.IndexFunc(w.jobs, func(j *job) bool { return j.request == request })]
 }
 
-// over tells whether all jobs are over.
+// over tells whether all jobs are over, and the service answers.
 func (w *world) over() bool {
-	return !slices.ContainsFunc(w.jobs, func(j *job) bool { return !j.over })
+	return !slices.ContainsFunc(w.jobs, func(j *job) bool { return !j.over }) && w.served()
 }
 
 func newWorld(c Config) *world {

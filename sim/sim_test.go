@@ -44,7 +44,7 @@ func play(from, n int) *tally {
 	for range runtime.GOMAXPROCS(0) {
 		group.Go(func() {
 			for seed := range seeds {
-				r, err := Run(Config{Seed: uint64(seed)})
+				r, err := Run(Config{Seed: uint64(seed), Services: os.Getenv("SERVICES") != ""})
 				t.add(seed, r, err)
 			}
 		})
@@ -58,14 +58,14 @@ func play(from, n int) *tally {
 }
 
 // TestEveryScheduleEndsWithTheBitsOfAnUndisturbedRun plays three thousand schedules, in short a third of them. SEED=n
-// plays one, with its trace; SKEIN_SIM="n from" others.
+// plays one, with its trace; SKEIN_SIM="n from" others; SERVICES=1 adds a service to each.
 func TestEveryScheduleEndsWithTheBitsOfAnUndisturbedRun(t *testing.T) {
 	if seed := os.Getenv("SEED"); seed != "" {
 		n, err := strconv.ParseUint(seed, 10, 64)
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, err := Run(Config{Seed: n, Trace: os.Stdout})
+		r, err := Run(Config{Seed: n, Trace: os.Stdout, Services: os.Getenv("SERVICES") != ""})
 		t.Logf("%d events, %v", r.Events, r.Counts)
 		if err != nil {
 			t.Fatal(err)

@@ -121,6 +121,7 @@ func (w *world) client(ask func(c *coordinator) bool) {
 
 // logged checks an entry of the log.
 func (w *world) logged(c *coordinator, before *fsm.Job, e fsm.Entry) {
+	w.loggedReplica(c, e)
 	switch d := e.Decision.(type) {
 	case *fsm.Complete:
 		w.job(d.Job).over = true

@@ -74,9 +74,10 @@ func newCertsIssue(std streams) *cobra.Command {
 		Use:   "issue ROLE NAME",
 		Short: "Issue a certificate to a process or user",
 		Long: `Issue a certificate and key into a folder. ROLE is coordinator, worker, client (may
-submit and watch jobs) or admin (may also change and back up the coordinators). NAME
-is a coordinator's --id or a worker's --name. --hosts lists the names and addresses at
-which a coordinator or worker is reached.`,
+submit and watch jobs), admin (may also change and back up the coordinators) or router
+(may send requests to the replicas of services). NAME is a coordinator's --id or a
+worker's --name. --hosts lists the names and addresses at which a coordinator or worker
+is reached.`,
 		Example: `  skein certs issue coordinator c1 --ca ./ca --hosts 10.0.0.1,c1.lab --out ./certs/c1
   skein certs issue worker w1 --ca ./ca --hosts 10.0.0.4 --out ./certs/w1
   skein certs issue client ana --ca ./ca --out ./certs/ana`,

@@ -186,7 +186,7 @@ func shellWords(line string) []string {
 }
 
 func TestEverySkeinCommandInTheDocumentsParses(t *testing.T) {
-	for _, doc := range []string{"../../README.md", "../../docs/ARCHITECTURE.md", "../../docs/JOBFILE.md", "../../docs/CLUSTER.md", "../../docs/KUBERNETES.md", "../../CONTRIBUTING.md"} {
+	for _, doc := range []string{"../../README.md", "../../docs/ARCHITECTURE.md", "../../docs/JOBFILE.md", "../../docs/CLUSTER.md", "../../docs/KUBERNETES.md", "../../docs/DEPLOY.md", "../../CONTRIBUTING.md"} {
 		text, err := os.ReadFile(doc)
 		if err != nil {
 			t.Fatal(err)

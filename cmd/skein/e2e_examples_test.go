@@ -124,6 +124,11 @@ func TestEveryExampleOfTheHelpDoesWhatItSays(t *testing.T) {
 			run(j, "", line)
 		}
 	}
+	r.worker("w2") // for the second replica
+	for _, line := range examplesOf("deploy", "deploy list", "deploy describe", "deploy scale", "deploy remove") {
+		run(j, "", line)
+	}
+	r.kill("w2")
 	remove("trained")(t, j)
 	remove("pronounce")(t, j)
 	id := r.submit("train.steps=60", "output.export=./first")

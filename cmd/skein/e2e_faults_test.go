@@ -80,6 +80,8 @@ func TestFaultsOfEveryKindStrikeARunningJobAndItEndsOnTheSameBits(t *testing.T) 
 	}
 	if s.want <= faultsShort { // the same few each time, of all sorts
 		s.kinds = slices.DeleteFunc(slices.Clone(s.kinds), func(f fault) bool { return !f.short })
+	} else {
+		s.kinds = slices.Concat(s.kinds, ofServices)
 	}
 	s.say("seed %d; %d faults on %d coordinators and %d workers", seed, s.want, faultCoordinators, faultWorkers)
 	s.say("%5s  %-15s  %-22s  %8s  %5s  %-8s  %s", "fault", "kind", "victim", "moment", "step", "state", "goes on after")
@@ -94,6 +96,9 @@ func TestFaultsOfEveryKindStrikeARunningJobAndItEndsOnTheSameBits(t *testing.T) 
 		s.store = s.at + "/store"
 	}
 	s.api = s.client()
+	if s.want > faultsShort {
+		s.deploy("--replicas", "2")
+	}
 	for s.lacks() {
 		s.life()
 	}
@@ -140,6 +145,7 @@ type storm struct {
 	live, back, resumed int
 	again, silent       int // steps told again, and not at all: the last lines of a killed worker
 	single              []span
+	deployed            bool  // stormService
 	most                int32 // workers that the job may use now
 }
 
@@ -309,6 +315,9 @@ func (s *storm) whole() {
 	began := time.Now()
 	s.joined(faultWorkers)
 	s.eventually("all coordinators answer", func() bool { return len(s.nodes().Coordinators) == faultCoordinators })
+	if s.deployed {
+		s.settled(stormService)
+	}
 	if took := time.Since(began); took > 2*time.Second {
 		s.say("       all processes are back %.1f s later", took.Seconds())
 	}

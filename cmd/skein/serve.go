@@ -32,6 +32,7 @@ type serveFlags struct {
 	threads              int
 	train                bool
 	training             finetuning.Config
+	cluster              clusterFlags // that trains
 }
 
 func newServe(std streams, eng engine) *cobra.Command {
@@ -60,6 +61,9 @@ trains a LoRA adapter for each, and serves it under its ft: name.`,
 			if !flags.train && (c.Flags().Changed("train-dir") || c.Flags().Changed("train-set")) {
 				return usageError{errors.New("--train-dir and --train-set are for the jobs of --train; add it")}
 			}
+			if remote := len(flags.cluster.coordinators) > 0; remote && !flags.train || !remote && flags.cluster.tls != "" {
+				return usageError{errors.New("--train-coordinator is for the jobs of --train, and --train-tls for that cluster; add what is missing")}
+			}
 			if err := flags.complete(&cfg, args); err != nil {
 				return err
 			}
@@ -75,9 +79,11 @@ trains a LoRA adapter for each, and serves it under its ft: name.`,
 	f.BoolVar(&flags.train, "train", false, "take fine-tuning jobs through OpenAI's API, and serve their results")
 	f.StringVar(&flags.training.Dir, "train-dir", "./finetuning", "folder for the uploads, jobs and results of --train")
 	f.StringArrayVar(&flags.training.Settings, "train-set", nil, "KEY=VALUE of the job file for all jobs of --train, as adapter.rank=32; may be repeated")
+	f.StringSliceVar(&flags.cluster.coordinators, "train-coordinator", nil, "host:port,… of a cluster that trains the jobs of --train; its workers need MODEL and --train-dir under the same paths")
+	f.StringVar(&flags.cluster.tls, "train-tls", "", "folder of a client's certificates for that cluster; default $"+tlsVariable)
 	f.IntVar(&cfg.Context, "context", 0, "most tokens of prompt plus answer; 0 is the model's context length, at most 4096")
-	f.IntVar(&cfg.Engine.Batch, "at-once", 16, "most concurrent sequences per model; further requests wait")
-	f.IntVar(&cfg.Engine.PrefillChunk, "prefill-chunk", 256, "tokens of a prompt that are prefilled between two tokens of running answers; 0 is every prompt whole")
+	f.IntVar(&cfg.Engine.Batch, "at-once", serve.AtOnceDefault, "most concurrent sequences per model; further requests wait")
+	f.IntVar(&cfg.Engine.PrefillChunk, "prefill-chunk", serve.PrefillChunkDefault, "tokens of a prompt that are prefilled between two tokens of running answers; 0 is every prompt whole")
 	f.StringVar(&flags.kvCache, "kv-cache", "0", "most memory for each model's keys and values, with the prefix cache; requests wait when it is full; 0 is nine tenths of the free memory")
 	f.StringVar(&flags.promptCache, "prompt-cache", "512MiB", "size of each model's prefix cache; 0 turns it off")
 	f.StringVar(&cfg.KeyFile, "api-keys", "", "JSON file of named keys with their models and rate limits; it is read again when it changes")
@@ -112,6 +118,15 @@ func (f *serveFlags) run(ctx context.Context, std streams, eng engine, cfg serve
 	f.training.Note = cfg.Note
 	f.training.Train = func(ctx context.Context, job *jobspec.Job, cache string, emit func(console.Event)) error {
 		return eng.Train(ctx, trainConfig{Job: job, Cache: cache}, emit)
+	}
+	if len(f.cluster.coordinators) > 0 {
+		f.cluster.patience = 10 * time.Second
+		c, err := f.cluster.open(ctx, std)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		f.training.Cluster = tuningCluster{c, cfg.Note}
 	}
 	return serve.Run(ctx, cfg)
 }

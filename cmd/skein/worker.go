@@ -72,6 +72,8 @@ SIGTERM exits at once.`,
 	f.IntVar(&cfg.RingConnections, "ring-connections", 0, "connections for gradients to each neighbour on another machine, 1 to 8; 0 is one per four cores")
 	f.StringVar(&cfg.StreamListen, "stream-listen", "", "host:port for batches; a free port where the coordinators reach this machine if left out")
 	f.StringVar(&cfg.StreamAdvertise, "stream-advertise", "", "host:port where other workers reach it; --stream-listen if left out")
+	f.StringVar(&cfg.ServeListen, "serve-listen", "", "host:port for requests to replicas of services; a free port at the host of --stream-listen if left out")
+	f.StringVar(&cfg.ServeAdvertise, "serve-advertise", "", "host:port where routers reach it; --serve-listen if left out")
 	f.StringVar(&cfg.Dir, "dir", "", "folder of its own for prepared data; one in the user's cache if left out")
 	f.StringVar(&memory, "memory", "", "what jobs may use, such as 8GiB; what is free now if left out")
 	f.IntVar(&cfg.Threads, "threads", 0, "compute threads; 0 is one per core")
@@ -151,6 +153,7 @@ func (c *workerConfig) complete(std streams) (err error) {
 	}
 	c.traces = traces(func(text string) { c.Logger.Warn(text) })
 	c.Tasks = newTasks(c.Dir, c.Memory, c.Threads, c.gpu, c.traces)
+	c.Services = c.serviceKinds()
 	c.EnsureDefaults()
 	if err := c.Validate(); err != nil {
 		return usageError{err}

@@ -110,7 +110,7 @@ func argsForGPU(given *pflag.FlagSet, cfg workerConfig, i, gpu, n int) ([]string
 	var err error
 	given.Visit(func(f *pflag.Flag) {
 		switch f.Name {
-		case "ring-listen", "ring-advertise", "stream-listen", "stream-advertise", "monitor", "gossip-listen", "gossip-advertise":
+		case "ring-listen", "ring-advertise", "stream-listen", "stream-advertise", "serve-listen", "serve-advertise", "monitor", "gossip-listen", "gossip-advertise":
 			moved, e := laterPort(f.Value.String(), i)
 			own[f.Name], err = moved, errors.Join(err, e)
 		}
@@ -126,7 +126,7 @@ func argsForGPU(given *pflag.FlagSet, cfg workerConfig, i, gpu, n int) ([]string
 		}
 		args = append(args, "--"+f.Name+"="+text)
 	})
-	for _, name := range []string{"gpu", "name", "threads", "until-stdin-ends", "dir", "ring-listen", "ring-advertise", "stream-listen", "stream-advertise",
+	for _, name := range []string{"gpu", "name", "threads", "until-stdin-ends", "dir", "ring-listen", "ring-advertise", "stream-listen", "stream-advertise", "serve-listen", "serve-advertise",
 		"monitor", "gossip-listen", "gossip-advertise"} {
 		if text, ok := own[name]; ok {
 			args = append(args, "--"+name+"="+text)

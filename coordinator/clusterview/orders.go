@@ -11,9 +11,9 @@ import (
 
 // Orders are all that a worker is to do, by the state of the log and the last decisions.
 func (h *View) Orders(now time.Time, s *fsm.State, w *fsm.Worker) *skeinv1.Orders {
-	busy := s.BusyWith(w.Name)
+	busy, replicas := s.BusyWith(w.Name), replicaOrders(s, w)
 	// A worker that holds state which no other worker has stays for a while.
-	o := &skeinv1.Orders{Draining: w.Draining, Released: w.Draining && busy == "" && h.want.Stays[w.Name] == ""}
+	o := &skeinv1.Orders{Draining: w.Draining, Released: w.Draining && busy == "" && h.want.Stays[w.Name] == "" && len(replicas) == 0, Replicas: replicas}
 	for _, j := range s.Parts(w.Name) {
 		switch j.Phase {
 		case fsm.Preparing:

@@ -102,7 +102,8 @@ func (h *View) forRecovery(s *fsm.State) recovery.Seen {
 
 func (h *View) forScheduler(now time.Time, s *fsm.State, patience time.Duration, c recovery.Config) scheduler.Seen {
 	seen := scheduler.Seen{Alive: h.alive(s), LastJoin: h.lastJoin, Broken: map[string]scheduler.Broken{}, Reads: map[string]map[string]scheduler.Read{},
-		Backoff: map[string]map[string]string{}, Quarantined: map[string]map[string]scheduler.Quarantine{}, Strays: map[string]scheduler.Stray{}, Promised: h.queue.Promised}
+		Backoff: map[string]map[string]string{}, Quarantined: map[string]map[string]scheduler.Quarantine{}, Strays: map[string]scheduler.Stray{}, Promised: h.queue.Promised,
+		Replicas: h.forReplicas(s)}
 	for worker, stray := range h.strays(s) {
 		seen.Strays[worker] = scheduler.Stray(stray)
 	}

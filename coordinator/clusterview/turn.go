@@ -75,8 +75,9 @@ func Turn(now time.Time, l Leader, c Config) (waiting map[string]string) {
 	work := scheduler.Decide(now, s, free, c.Scheduler)
 	l.Hear(func(h *View) bool { return h.Queued(work) })
 	decideAll(l, work.Entries)
-	maps.Copy(work.Waiting, again.Notes)
-	return work.Waiting
+	waiting = maps.Clone(work.Waiting) // the view has the scheduler's
+	maps.Copy(waiting, again.Notes)
+	return waiting
 }
 
 // follow has workers do what recovery decided. A coordinator that orders workers to stop must still

@@ -36,6 +36,7 @@ type View struct {
 	gaveUp   map[string]map[string]*recovery.GaveUp // by job and worker
 	sealed   map[string]map[string]recovery.Sealed  // by job and worker
 	ending   map[string]ending                      // by job
+	failed   map[string]failures                    // by service
 	want     recovery.Decision                      // as last decided
 	wanted   map[string]uint64                      // by job: the generation that want is about
 	queue    scheduler.Decision                     // as last decided
@@ -56,6 +57,9 @@ type contact struct {
 	keeps       *string   // job that the worker keeps state of, or none; nil: it has not said
 	pings       uint64    // how often the worker was asked to say something
 	pinged      time.Time // when that was asked last
+
+	kinds    []string                 // of service that the worker runs
+	replicas []*skeinv1.ReplicaStatus // as its last heartbeat said; read only
 }
 
 // task is what a worker does: a generation or a preparation of a job. Zero: nothing.
@@ -125,6 +129,7 @@ func New(now time.Time) *View {
 		since: now, lastJoin: now, contacts: map[string]*contact{}, lost: map[string]string{}, lostAt: map[string]time.Time{}, lostFrom: map[string]*fsm.Worker{},
 		accused: map[string]accusation{}, broken: map[string]broken{}, reads: map[string]map[string]*storeRead{}, progress: map[string]*skeinv1.Progress{},
 		draining: map[string]time.Time{}, gaveUp: map[string]map[string]*recovery.GaveUp{}, sealed: map[string]map[string]recovery.Sealed{}, ending: map[string]ending{},
+		failed: map[string]failures{},
 	}
 }
 
@@ -145,6 +150,9 @@ func (h *View) Connect(now time.Time, lease time.Duration, worker, incarnation s
 	c := &contact{incarnation: incarnation, connected: true, heard: now, began: now, session: 1}
 	if old != nil {
 		c.session = old.session + 1
+		if old.incarnation == incarnation { // its replicas have gone on answering
+			c.replicas, c.kinds = old.replicas, old.kinds
+		}
 	}
 	h.contacts[worker] = c
 	h.lastJoin = now
@@ -189,6 +197,7 @@ func (h *View) Heartbeat(now time.Time, worker string, session uint64, beat *ske
 		c.keeps = beat.Keeps
 		changed = h.dropped(worker, c.incarnation, beat.GetKeeps())
 	}
+	changed = c.hearReplicas(beat.GetReplicas()) || changed
 	if dataSets := beat.GetDataSets(); !slices.Equal(c.dataSets, dataSets) || c.runs != runs || c.warm != beat.GetWarm() {
 		if c.runs != runs {
 			c.strayed = time.Time{}

@@ -24,6 +24,7 @@ func (s *State) check() {
 			busy[process] = id
 		}
 	}
+	s.checkReplicasAlone(busy)
 	invariant.Check(len(s.requests) == len(s.Jobs), "%d requests for %d jobs", len(s.requests), len(s.Jobs))
 }
 

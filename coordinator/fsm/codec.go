@@ -133,7 +133,7 @@ func (s *State) index() error {
 			return fmt.Errorf("worker %q is not whole", name)
 		}
 	}
-	return s.checkSweeps()
+	return errors.Join(s.checkSweeps(), s.checkServices())
 }
 
 // frame puts magic, version and length before a body and a checksum behind it.

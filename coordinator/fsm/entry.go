@@ -181,6 +181,13 @@ var kinds = map[string]func() Decision{
 	"sweep":    func() Decision { return new(SubmitSweep) },
 	"advance":  func() Decision { return new(Advance) },
 	"score":    func() Decision { return new(Score) },
+
+	"deploy":        func() Decision { return new(Deploy) },
+	"scale-service": func() Decision { return new(ScaleService) },
+	"undeploy":      func() Decision { return new(Undeploy) },
+	"place":         func() Decision { return new(PlaceReplica) },
+	"retire":        func() Decision { return new(RetireReplica) },
+	"release":       func() Decision { return new(ReleaseReplica) },
 }
 
 // Kind implements Decision.

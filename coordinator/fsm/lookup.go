@@ -20,6 +20,8 @@ type lookup struct {
 	kept    map[string]*Job   // by worker: see Kept
 	writers map[string]*Job   // by folder: see Writer
 	parts   map[string][]*Job // by worker: jobs that it prepares, hosts ranks of, or may hold the state of
+
+	services map[string][]*Service // by worker: see ServicesOn
 }
 
 // Freeze returns a copy of the state that must not be changed, by Apply least of all. Its lookup is made
@@ -69,6 +71,7 @@ func (s *State) found() *lookup {
 				}
 			}
 		}
+		s.findReplicas(i)
 	})
 	return i
 }
@@ -79,10 +82,10 @@ func (s *State) InOrder() []*Job { return slices.Clone(s.found().inOrder) }
 // ByName lists the workers by name.
 func (s *State) ByName() []*Worker { return slices.Clone(s.found().byName) }
 
-// Busy maps each worker that prepares or hosts ranks to its job.
+// Busy maps each worker that prepares or hosts ranks to its job, and each that a replica has to itself to [Service.Title].
 func (s *State) Busy() map[string]string { return maps.Clone(s.found().busy) }
 
-// BusyWith is the job that a worker prepares or hosts ranks of; empty: none.
+// BusyWith is the job that a worker prepares or hosts ranks of, or the service that has it; empty: none.
 func (s *State) BusyWith(worker string) string { return s.found().busy[worker] }
 
 // Parts lists the jobs that a worker has a part in, in order of submission: the worker prepares them,

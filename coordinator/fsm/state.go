@@ -45,6 +45,9 @@ type State struct {
 	Workers map[string]*Worker `json:"workers"`
 	// Sweeps by id; nil before the first.
 	Sweeps map[string]*Sweep `json:"sweeps,omitempty"`
+	// Services by name; nil while there is none. LastReplica is the number of the newest replica of any.
+	Services    map[string]*Service `json:"services,omitempty"`
+	LastReplica uint64              `json:"lastReplica,omitempty"`
 
 	// requests maps the id of a submission to its job: always what Jobs says.
 	requests map[string]string
@@ -239,7 +242,8 @@ func New() *State {
 
 // Clone returns a state that later entries do not change.
 func (s *State) Clone() *State {
-	return &State{Index: s.Index, Epoch: s.Epoch, Jobs: maps.Clone(s.Jobs), Workers: maps.Clone(s.Workers), Sweeps: maps.Clone(s.Sweeps), requests: maps.Clone(s.requests)}
+	return &State{Index: s.Index, Epoch: s.Epoch, Jobs: maps.Clone(s.Jobs), Workers: maps.Clone(s.Workers), Sweeps: maps.Clone(s.Sweeps), requests: maps.Clone(s.requests),
+		Services: maps.Clone(s.Services), LastReplica: s.LastReplica}
 }
 
 // Queue lists the jobs in the order in which they get workers: by priority, then by

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -71,13 +72,15 @@ func requirement(j *fsm.Job, need int) string {
 
 // others says why workers are not free; workers with the same reason share a text.
 func (d *decision) others(j *fsm.Job) []string {
+	return d.grouped(func(w *fsm.Worker) string { return cmp.Or(d.unfit(j, w), d.taken(j, w)) })
+}
+
+// grouped says what why says of workers; workers with the same reason share a text.
+func (d *decision) grouped(why func(*fsm.Worker) string) []string {
 	var reasons []string
 	names := map[string][]string{}
 	for _, w := range d.s.ByName() {
-		reason := d.unfit(j, w)
-		if reason == "" {
-			reason = d.taken(j, w)
-		}
+		reason := why(w)
 		if reason == "" {
 			continue
 		}

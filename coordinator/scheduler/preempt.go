@@ -10,9 +10,15 @@ import (
 // preempts chooses running jobs of lower priority whose workers would do for a job that needs more
 // workers than are free: the lowest priority first, of equals the youngest job, and none if the workers of
 // all of them would not be enough. The chosen jobs stop at a step boundary with a checkpoint, and wait in
-// the queue. The text says which they are; it is empty if there are none, or ends with "; ".
+// the queue. The text says which they are; it is empty if there are none, or ends with "; ". Where jobs are not
+// enough, replicas of services of lower priority drain.
 func (d *decision) preempts(j *fsm.Job, free, need int) string {
 	var victims []string
+	if len(d.serving) > 0 {
+		for _, w := range d.fit(j) {
+			free += oneIf(d.vacates(w) && d.promised[w.Name] == "")
+		}
+	}
 	for _, v := range d.running() {
 		if free >= need || v.Priority >= j.Priority {
 			break
@@ -28,7 +34,18 @@ func (d *decision) preempts(j *fsm.Job, free, need int) string {
 			victims = append(victims, v.ID)
 		}
 	}
-	if free < need || len(victims) == 0 {
+	var replicas []yield
+	if free < need && len(d.serving) > 0 {
+		replicas = d.yielding(j.Priority, d.fit(j))
+		replicas = replicas[:min(len(replicas), need-free)]
+	}
+	if free+len(replicas) < need {
+		return ""
+	}
+	for _, y := range replicas {
+		d.retire(y.service, y.replica, j.ID+" has a higher priority and needs its worker")
+	}
+	if len(victims) == 0 {
 		return ""
 	}
 	for _, v := range victims {

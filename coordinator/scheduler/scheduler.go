@@ -6,6 +6,8 @@
 // jobs behind it would keep it waiting for ever. A job that is being prepared is promised as many workers
 // as it needs to start. A job that asks for more than the cluster has holds up no other: its reason says
 // what is missing, and it is looked at again whenever a worker comes.
+//
+// Services stand in the same queue, before jobs of their priority: see services.go.
 package scheduler
 
 import (
@@ -33,6 +35,8 @@ type Config struct {
 	// StuckPatience is how long a worker may go on with a task that is over before the
 	// job that it is to prepare is given to another worker; 30 s.
 	StuckPatience time.Duration
+	// HandoverPatience is how long a replica on a worker that wants to leave waits for its replacement; 20 s.
+	HandoverPatience time.Duration
 	// Build is the leader's version. Workers of the same one prepare first: while a cluster is updated, a job may
 	// need what older workers do not know.
 	Build string
@@ -48,6 +52,9 @@ func (c *Config) EnsureDefaults() {
 	}
 	if c.BackoffMax == 0 {
 		c.BackoffMax = 30 * time.Second
+	}
+	if c.HandoverPatience == 0 {
+		c.HandoverPatience = 20 * time.Second
 	}
 	if c.StuckPatience == 0 {
 		c.StuckPatience = 30 * time.Second
@@ -92,13 +99,14 @@ type Seen struct {
 	Unreachable fsm.Unreachable                  // workers that did not reach each other lately
 	Keeps       map[string]string                // by worker: the queued job that it has steps of in its memory that no checkpoint has
 	Promised    map[string]string                // by worker: the queued job that waited for it when it was last decided
+	Replicas    Replicas
 }
 
 // Decision says which jobs get workers, and why the others get none.
 type Decision struct {
 	Entries []fsm.Entry
 	// Waiting says, for each job that is preparing or queued, what it waits for; a job
-	// that gets what it needs has no line.
+	// that gets what it needs has no line. A service that lacks workers has one under its title.
 	Waiting  map[string]string
 	Promised map[string]string // by worker: the first queued job that waits for it
 	Preempt  map[string]string // by running job: the queued job that gets its workers
@@ -110,7 +118,12 @@ func Decide(now time.Time, s *fsm.State, seen Seen, c Config) Decision {
 	for i, j := range s.Queue() {
 		d.order[j.ID] = i
 	}
+	d.findServices()
+	services := d.services
 	for _, j := range s.Queue() {
+		for ; len(services) > 0 && services[0].Priority >= j.Priority; services = services[1:] {
+			d.serve(services[0])
+		}
 		switch {
 		case j.Phase == fsm.Preparing:
 			d.prepare(j)
@@ -124,6 +137,9 @@ func Decide(now time.Time, s *fsm.State, seen Seen, c Config) Decision {
 		default:
 			d.run(j)
 		}
+	}
+	for _, v := range services {
+		d.serve(v)
 	}
 	return Decision{Entries: d.entries, Waiting: d.waiting, Promised: d.promised, Preempt: d.preempt}
 }
@@ -142,6 +158,12 @@ type decision struct {
 	entries  []fsm.Entry
 	waiting  map[string]string
 	spared   map[string][]string // by job that was looked at: quarantined workers that it takes all the same
+
+	services    []*fsm.Service           // in the order of the queue
+	serving     map[string]bool          // workers that a replica has to itself
+	added       map[string][]*fsm.Worker // by service: workers that get a replica now
+	retired     map[uint64]bool          // replicas that drain from now on
+	lastReplica uint64
 }
 
 func (d *decision) wait(j *fsm.Job, format string, args ...any) {
@@ -389,7 +411,7 @@ func (d *decision) enough(j *fsm.Job) bool {
 			n++
 		}
 	}
-	return n >= j.WorkersMin
+	return n-d.withheld(j) >= j.WorkersMin
 }
 
 // fit lists the workers that could work for the job if they had nothing else to do.

@@ -100,7 +100,9 @@ func TestTranscripts(t *testing.T) {
 			}
 			return s.Carry(t, d.Entries) + s.Short(b.String())
 		default:
-			t.Fatalf("no command %q", cmd.Word)
+			if !serviceCommand(t, s, cmd, &seen.Replicas) {
+				t.Fatalf("no command %q", cmd.Word)
+			}
 		}
 		return ""
 	})

@@ -80,9 +80,10 @@ const policy = `
 	worker/admit < worker/forecast
 	worker/admit, worker/measure, eval/compare, eval/mistake, eval/skills, eval/task, eval/judge < worker/inference
 	worker/inference < worker/rollout
-	worker/publish, worker/rollout, sweep < worker
+	proto < worker/replica
+	worker/publish, worker/rollout, worker/replica, sweep < worker
 	worker/publish < serve/finetuning
-	worker/inference, serve/finetuning < serve
+	worker/inference, worker/replica, serve/finetuning < serve
 	worker, worker/forecast < advise
 
 	# Path of control. It moves names and numbers, never tensors: nothing of the

@@ -26,10 +26,11 @@ const (
 	Worker      Role = "worker"      // reports as the worker whose name is in its certificate
 	Client      Role = "client"      // submits, watches and cancels jobs; reads the cluster's state
 	Admin       Role = "admin"       // a client that may also change and back up the coordinators
+	Router      Role = "router"      // finds the replicas of services, and is the only one that they answer
 )
 
 // Roles lists all roles.
-var Roles = []Role{Coordinator, Worker, Client, Admin}
+var Roles = []Role{Coordinator, Worker, Client, Admin, Router}
 
 // Identity is the content of a certificate's URI.
 type Identity struct {
@@ -57,7 +58,7 @@ func (i Identity) Check() error {
 		return fmt.Errorf("name %q: 1 to %d letters, digits, dashes, dots and underscores are needed", i.Name, nameBytesMax)
 	}
 	if !slices.Contains(Roles, i.Role) {
-		return fmt.Errorf("role %q: the roles are coordinator, worker, client and admin", i.Role)
+		return fmt.Errorf("role %q: the roles are coordinator, worker, client, admin and router", i.Role)
 	}
 	return nil
 }

@@ -221,6 +221,9 @@ func (s *Service) halt(j *job, how string, change func(*record)) error {
 		return err
 	}
 	j.interrupt()
+	if id := j.ID; s.Cluster != nil && j.Status == statusCancelled && !j.busy && s.running.Err() == nil {
+		s.work.Go(func() { s.haltOnCluster(id, "cancel", s.Cluster.Cancel) })
+	}
 	s.log(j, levelInfo, "The job was "+how)
 	return nil
 }

@@ -18,7 +18,7 @@ func (s *Service) process(ctx context.Context, of status, do func(context.Contex
 	for ctx.Err() == nil {
 		var next *job
 		for _, j := range s.jobs {
-			if j.Status == of && (next == nil || j.ID < next.ID) {
+			if j.Status == of && !j.busy && (next == nil || j.ID < next.ID) {
 				next = j
 			}
 		}
@@ -99,6 +99,9 @@ func (s *Service) train(ctx context.Context, j *job) {
 	var result outcome
 	var err error
 	s.unlocked(func() { result, err = t.run() })
+	if s.Cluster != nil && j.Status == statusCancelled {
+		s.unlocked(func() { s.haltOnCluster(t.record.ID, "cancel", s.Cluster.Cancel) })
+	}
 	j.busy = false
 	switch {
 	case j.Status == statusCancelled:

@@ -25,7 +25,7 @@ import (
 var settable = []string{
 	"adapter.rank", "adapter.alpha", "adapter.rankStabilized", "adapter.dropout", "adapter.targets", "adapter.layers", "model.quantize",
 	"data.learn", "data.tooLong", "train.microBatch", "train.precision", "train.numericClass", "train.activationCheckpointing",
-	"train.optimizer.", "train.schedule.", "resources.", "output.tensorboard", "output.mlflow", "output.experiment",
+	"train.optimizer.", "train.schedule.", "resources.", "output.tensorboard", "output.mlflow", "output.experiment", "cluster.priority",
 }
 
 const learningRateKey = "train.optimizer.learningRate="

@@ -27,7 +27,9 @@ type Config struct {
 	// Train runs a job from its newest checkpoint until it is exported or ctx ends. cache is a folder for prepared data. It does
 	// not go on while emit runs.
 	Train func(ctx context.Context, job *jobspec.Job, cache string, emit func(console.Event)) error
-	Note  func(text string) // is told what an operator should know; may be nil
+	// Cluster trains the jobs in the place of Train, several at a time; may be nil.
+	Cluster Cluster
+	Note    func(text string) // is told what an operator should know; may be nil
 }
 
 // Base is a served model that can be tuned.
@@ -46,7 +48,7 @@ type Caller struct {
 // Route answers a request, or returns an error before it has written anything. A fault of the request is an [*Error].
 type Route func(http.ResponseWriter, *http.Request, Caller) error
 
-// Service holds files and jobs, and trains one job at a time, in the order of their creation.
+// Service holds files and jobs, and trains them in the order of their creation: one at a time, unless a cluster does.
 type Service struct {
 	Config
 	lock    vfs.File
@@ -92,7 +94,13 @@ func Open(c Config) (_ *Service, err error) {
 func (s *Service) Start() {
 	ctx := s.running
 	s.work.Go(func() { s.process(ctx, statusValidating, s.validate) })
-	s.work.Go(func() { s.process(ctx, statusQueued, s.train) })
+	trainers := 1
+	if s.Cluster != nil {
+		trainers = clusterJobsMax
+	}
+	for range trainers {
+		s.work.Go(func() { s.process(ctx, statusQueued, s.train) })
+	}
 	s.work.Go(func() { s.expireFiles(ctx) })
 }
 

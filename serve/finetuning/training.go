@@ -50,7 +50,12 @@ func (t *training) run() (outcome, error) {
 		if err != nil {
 			return outcome{}, err
 		}
-		if err := t.Train(t.ctx, spec, t.path(cacheName), t.take); err != nil {
+		if t.Cluster != nil {
+			err = t.onCluster(spec)
+		} else {
+			err = t.Train(t.ctx, spec, t.path(cacheName), t.take)
+		}
+		if err != nil {
 			return outcome{}, err
 		}
 	}
@@ -73,6 +78,7 @@ func (t *training) take(e console.Event) {
 		t.report(event{Level: levelInfo, Type: typeMessage, Message: fmt.Sprintf("Fine-tuning job continues from step %d", e.From)})
 		t.saved(e.From, false) // the last server may have ended before it served this one
 	case console.Step:
+		t.steps = e.Steps
 		t.mu.Lock()
 		t.job.estimate = time.Now().Unix() + int64(e.ETASeconds)
 		t.mu.Unlock()
@@ -136,13 +142,13 @@ func (t *training) export(step int64) (checkpoint, error) {
 	if err := os.RemoveAll(t.path(c.folder())); err != nil { // of a server that ended before it recorded it
 		return c, err
 	}
-	_, err = publish.ExportCheckpoint(context.WithoutCancel(t.ctx), admit.Env{FS: vfs.OS}, t.path(storeName), step, t.path(c.folder()), hf.Options{})
+	_, err = publish.ExportCheckpoint(context.WithoutCancel(t.ctx), admit.Env{FS: vfs.OS}, t.store(), step, t.path(c.folder()), hf.Options{})
 	return c, err
 }
 
 // history has the metrics of every step from 1 on, and the tokens that were trained, by the trainer's own record.
 func (t *training) history() (all []metrics, tokens int64, err error) {
-	lineage, _, err := publish.HistoryIn(vfs.OS, t.path(storeName))
+	lineage, _, err := publish.HistoryIn(vfs.OS, t.store())
 	if err != nil {
 		return nil, 0, err
 	}

@@ -103,8 +103,8 @@ func isOwn(ip net.IP) bool {
 	})
 }
 
-// listen opens a port for other workers, and returns the address by which they call this one. what is "ring" or
-// "stream", the first word of the flags.
+// listen opens a port for other workers, and returns the address by which they call this one. what is "ring",
+// "stream" or "serve", the first word of the flags.
 func (a *agent) listen(what, listen, advertise string, r route) (l net.Listener, address string, err error) {
 	called := ""
 	if listen == "" {

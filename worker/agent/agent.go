@@ -31,6 +31,7 @@ import (
 	"github.com/skein-ml/skein/internal/pki"
 	"github.com/skein-ml/skein/proto/leader"
 	skeinv1 "github.com/skein-ml/skein/proto/skein/v1"
+	"github.com/skein-ml/skein/worker/replica"
 )
 
 // Run is a worker process. After ctx has ended, Run returns nil when a coordinator has released
@@ -53,6 +54,7 @@ func Run(ctx context.Context, c Config) error {
 	}
 	a.session.lost = errors.New("no coordinator has been reached yet")
 	a.ctx, a.end = context.WithCancel(context.WithoutCancel(ctx))
+	a.replicas = a.newHost()
 	err = a.open(ctx)
 	switch {
 	case err == nil:
@@ -60,6 +62,7 @@ func Run(ctx context.Context, c Config) error {
 	case errors.Is(err, context.Canceled): // the worker was asked to leave before any coordinator knew of it
 		err = nil
 	}
+	a.replicas.Close(a.leaveBy)
 	a.end()
 	closed := make(chan struct{})
 	go func() {
@@ -109,12 +112,14 @@ type agent struct {
 	cluster       skeinv1.ClusterClient
 	gossip        *gossip.Gossip
 	monitor       *monitor.Server
+	way           route
+	replicas      *replica.Host
 
 	ctx    context.Context // ends with the process
 	end    context.CancelFunc
 	done   sync.WaitGroup // everything but reads of a store that hangs
 	events chan Event     // unbuffered, because live takes every event soon
-	turned chan struct{}  // one token: a task has begun or ended
+	turned chan struct{}  // one token: a task has begun or ended, or a replica has changed
 	unfit  chan error     // why the worker leaves by itself; room for one, because it leaves once
 	fatal  chan error     // why the process cannot take part
 
@@ -123,6 +128,7 @@ type agent struct {
 	task    *task              // the task that runs; nil: none
 	warming context.CancelFunc // stops making ready
 	telling map[Report]bool    // reports under way
+	leaveBy time.Time          // zero: the worker was not asked to leave
 
 	lines   *lines
 	curves  curves
@@ -149,6 +155,7 @@ func (a *agent) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	a.way = way
 	ring, address, err := a.listen("ring", c.RingListen, c.RingAdvertise, way)
 	if err != nil {
 		return err
@@ -263,7 +270,7 @@ func (a *agent) live(ctx context.Context) (err error) {
 	deserted := make(chan struct{})
 	asked := ctx.Done()
 	drain := func() Event {
-		asked, expired = nil, time.After(a.config.DrainWait)
+		asked, expired, a.leaveBy = nil, time.After(a.config.DrainWait), time.Now().Add(a.config.DrainWait)
 		a.done.Go(func() { a.lookForRelease(deserted) })
 		return Drain{}
 	}

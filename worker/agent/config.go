@@ -17,6 +17,7 @@ import (
 	"github.com/skein-ml/skein/internal/reach"
 	"github.com/skein-ml/skein/internal/vfs"
 	"github.com/skein-ml/skein/worker"
+	"github.com/skein-ml/skein/worker/replica"
 )
 
 // Tasks are the kinds of work that a worker can be ordered to do, one task at a time. Each method returns soon after
@@ -50,6 +51,7 @@ type Config struct {
 	// Listen.
 	RingListen, RingAdvertise     string // for gradients and weights of other workers
 	StreamListen, StreamAdvertise string // for batches of other workers
+	ServeListen, ServeAdvertise   string // for requests to replicas; empty: as the stream server, on a free port
 	RingConnections               int    // see allreduce.ListenerConfig.Strands
 
 	MonitorListen string // metrics and health over plain HTTP; empty: no such port
@@ -76,6 +78,8 @@ type Config struct {
 
 	Logger *slog.Logger // nil: nobody listens
 	Tasks  Tasks
+	// Services are the kinds of which the worker runs replicas, beside its task.
+	Services map[string]replica.Kind
 
 	// Why finds out why coordinators do not answer; nil: no reason is looked for.
 	Why func(context.Context) error
@@ -142,7 +146,8 @@ func (c *Config) Validate() error {
 	if c.RingConnections < 0 || c.RingConnections > allreduce.StrandsMax {
 		say("ring-connections: %d; between two machines there can be 1 to %d, and 0 is one for each four cores", c.RingConnections, allreduce.StrandsMax)
 	}
-	errs = append(errs, c.checkAddress("ring", c.RingListen, c.RingAdvertise), c.checkAddress("stream", c.StreamListen, c.StreamAdvertise))
+	errs = append(errs, c.checkAddress("ring", c.RingListen, c.RingAdvertise), c.checkAddress("stream", c.StreamListen, c.StreamAdvertise),
+		c.checkAddress("serve", c.ServeListen, c.ServeAdvertise))
 	for _, address := range c.Coordinators {
 		if _, _, err := net.SplitHostPort(address); err != nil {
 			say("coordinator: %q is no host:port", address)

@@ -177,6 +177,7 @@ func (a *agent) oneSession() (stood bool, err error) {
 		}
 		if o := m.GetOrders(); o != nil {
 			a.log.Debug("orders", "revision", o.GetRevision(), "orders", o)
+			a.replicas.Follow(o.GetReplicas())
 			a.post(Ordered{o})
 		}
 		if p := m.GetPing(); p != nil {
@@ -233,7 +234,7 @@ func (a *agent) hello() *skeinv1.Hello {
 	return &skeinv1.Hello{
 		Cluster: c.Cluster, Worker: c.Name, Incarnation: a.incarnation, Node: c.Node, Zone: c.Zone, Build: c.Build, RingAddress: a.ringAddress,
 		StreamAddress: a.streamAddress, NumericClasses: c.Classes, MemoryBytes: c.Memory, Threads: int32(c.Threads),
-		Process: machine.Process(), Features: skeinv1.Features(),
+		Process: machine.Process(), Features: append(skeinv1.Features(), a.replicas.Features()...),
 	}
 }
 
@@ -268,7 +269,7 @@ func (a *agent) speak(ctx context.Context, s skeinv1.Workers_SessionClient, w *s
 		t, ready, keeps := a.running()
 		return s.Send(&skeinv1.WorkerMessage{What: &skeinv1.WorkerMessage_Heartbeat{Heartbeat: &skeinv1.Heartbeat{
 			Sequence: sequence, DataSets: a.streams.Hashes(), Job: t.Job, Generation: t.Generation, Preparation: t.Preparation,
-			Warm: ready, Keeps: &keeps,
+			Warm: ready, Keeps: &keeps, Replicas: a.replicas.Status(),
 		}}})
 	}
 	err, last := heartbeat(), time.Time{}

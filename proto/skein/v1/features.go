@@ -4,4 +4,4 @@ package skeinv1
 const FeatureSweeps = "sweeps"
 
 // Features is what this build can do and older ones of the same protocol cannot.
-func Features() []string { return []string{FeatureSweeps} }
+func Features() []string { return []string{FeatureSweeps, FeatureServices} }

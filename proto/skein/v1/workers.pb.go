@@ -38,7 +38,7 @@ type Hello struct {
 	Threads        int32                  `protobuf:"varint,10,opt,name=threads,proto3" json:"threads,omitempty"`
 	Zone           string                 `protobuf:"bytes,11,opt,name=zone,proto3" json:"zone,omitempty"`         // of the machine: what is lost together with others beside it; empty: not known
 	Process        string                 `protobuf:"bytes,12,opt,name=process,proto3" json:"process,omitempty"`   // for a leader on the same machine: machine, process namespace and number; empty: not known
-	Features       []string               `protobuf:"bytes,13,rep,name=features,proto3" json:"features,omitempty"` // what this build can do and older ones cannot: sweeps
+	Features       []string               `protobuf:"bytes,13,rep,name=features,proto3" json:"features,omitempty"` // what this build can do and older ones cannot: sweeps, service/KIND
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -169,11 +169,12 @@ type Heartbeat struct {
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	DataSets []string               `protobuf:"bytes,2,rep,name=data_sets,json=dataSets,proto3" json:"data_sets,omitempty"` // content hashes that its stream server has
 	// The task that runs, whatever the orders say by now; no job: none does.
-	Job           string  `protobuf:"bytes,3,opt,name=job,proto3" json:"job,omitempty"`
-	Generation    uint64  `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`   // that it hosts ranks in, or
-	Preparation   uint64  `protobuf:"varint,5,opt,name=preparation,proto3" json:"preparation,omitempty"` // the try that it makes
-	Warm          string  `protobuf:"bytes,6,opt,name=warm,proto3" json:"warm,omitempty"`                // job that it is ready to enter without delay; empty: none
-	Keeps         *string `protobuf:"bytes,7,opt,name=keeps,proto3,oneof" json:"keeps,omitempty"`        // job that it may keep state of, empty if none: what it said of any other is true no more
+	Job           string           `protobuf:"bytes,3,opt,name=job,proto3" json:"job,omitempty"`
+	Generation    uint64           `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`   // that it hosts ranks in, or
+	Preparation   uint64           `protobuf:"varint,5,opt,name=preparation,proto3" json:"preparation,omitempty"` // the try that it makes
+	Warm          string           `protobuf:"bytes,6,opt,name=warm,proto3" json:"warm,omitempty"`                // job that it is ready to enter without delay; empty: none
+	Keeps         *string          `protobuf:"bytes,7,opt,name=keeps,proto3,oneof" json:"keeps,omitempty"`        // job that it may keep state of, empty if none: what it said of any other is true no more
+	Replicas      []*ReplicaStatus `protobuf:"bytes,8,rep,name=replicas,proto3" json:"replicas,omitempty"`        // all that it runs or is ordered to, by number
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -255,6 +256,13 @@ func (x *Heartbeat) GetKeeps() string {
 		return *x.Keeps
 	}
 	return ""
+}
+
+func (x *Heartbeat) GetReplicas() []*ReplicaStatus {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
 }
 
 // Pong answers a ping.
@@ -1283,6 +1291,7 @@ type Orders struct {
 	Draining      bool                   `protobuf:"varint,5,opt,name=draining,proto3" json:"draining,omitempty"`
 	Released      bool                   `protobuf:"varint,6,opt,name=released,proto3" json:"released,omitempty"` // a draining worker that may go
 	Warm          *Warm                  `protobuf:"bytes,7,opt,name=warm,proto3" json:"warm,omitempty"`
+	Replicas      []*ReplicaOrder        `protobuf:"bytes,8,rep,name=replicas,proto3" json:"replicas,omitempty"` // one that is not in them drains
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1362,6 +1371,13 @@ func (x *Orders) GetReleased() bool {
 func (x *Orders) GetWarm() *Warm {
 	if x != nil {
 		return x.Warm
+	}
+	return nil
+}
+
+func (x *Orders) GetReplicas() []*ReplicaOrder {
+	if x != nil {
+		return x.Replicas
 	}
 	return nil
 }
@@ -2325,7 +2341,7 @@ var File_skein_v1_workers_proto protoreflect.FileDescriptor
 
 const file_skein_v1_workers_proto_rawDesc = "" +
 	"\n" +
-	"\x16skein/v1/workers.proto\x12\bskein.v1\x1a\x12skein/v1/job.proto\"\xff\x02\n" +
+	"\x16skein/v1/workers.proto\x12\bskein.v1\x1a\x12skein/v1/job.proto\x1a\x17skein/v1/services.proto\"\xff\x02\n" +
 	"\x05Hello\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12 \n" +
@@ -2340,7 +2356,7 @@ const file_skein_v1_workers_proto_rawDesc = "" +
 	" \x01(\x05R\athreads\x12\x12\n" +
 	"\x04zone\x18\v \x01(\tR\x04zone\x12\x18\n" +
 	"\aprocess\x18\f \x01(\tR\aprocess\x12\x1a\n" +
-	"\bfeatures\x18\r \x03(\tR\bfeatures\"\xd1\x01\n" +
+	"\bfeatures\x18\r \x03(\tR\bfeatures\"\x86\x02\n" +
 	"\tHeartbeat\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x1b\n" +
 	"\tdata_sets\x18\x02 \x03(\tR\bdataSets\x12\x10\n" +
@@ -2350,7 +2366,8 @@ const file_skein_v1_workers_proto_rawDesc = "" +
 	"generation\x12 \n" +
 	"\vpreparation\x18\x05 \x01(\x04R\vpreparation\x12\x12\n" +
 	"\x04warm\x18\x06 \x01(\tR\x04warm\x12\x19\n" +
-	"\x05keeps\x18\a \x01(\tH\x00R\x05keeps\x88\x01\x01B\b\n" +
+	"\x05keeps\x18\a \x01(\tH\x00R\x05keeps\x88\x01\x01\x123\n" +
+	"\breplicas\x18\b \x03(\v2\x17.skein.v1.ReplicaStatusR\breplicasB\b\n" +
 	"\x06_keeps\"\x1e\n" +
 	"\x04Pong\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\"O\n" +
@@ -2434,7 +2451,7 @@ const file_skein_v1_workers_proto_rawDesc = "" +
 	"StoreProbe\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12!\n" +
-	"\fnonce_object\x18\x03 \x01(\tR\vnonceObject\"\x9d\x02\n" +
+	"\fnonce_object\x18\x03 \x01(\tR\vnonceObject\"\xd1\x02\n" +
 	"\x06Orders\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x127\n" +
 	"\vpreparation\x18\x02 \x01(\v2\x15.skein.v1.PreparationR\vpreparation\x124\n" +
@@ -2444,7 +2461,8 @@ const file_skein_v1_workers_proto_rawDesc = "" +
 	"\x06probes\x18\x04 \x03(\v2\x14.skein.v1.StoreProbeR\x06probes\x12\x1a\n" +
 	"\bdraining\x18\x05 \x01(\bR\bdraining\x12\x1a\n" +
 	"\breleased\x18\x06 \x01(\bR\breleased\x12\"\n" +
-	"\x04warm\x18\a \x01(\v2\x0e.skein.v1.WarmR\x04warm\"\x1e\n" +
+	"\x04warm\x18\a \x01(\v2\x0e.skein.v1.WarmR\x04warm\x122\n" +
+	"\breplicas\x18\b \x03(\v2\x16.skein.v1.ReplicaOrderR\breplicas\"\x1e\n" +
 	"\x04Ping\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\"\x98\x01\n" +
 	"\rLeaderMessage\x12-\n" +
@@ -2567,64 +2585,68 @@ var file_skein_v1_workers_proto_goTypes = []any{
 	(*BrokenResponse)(nil),   // 28: skein.v1.BrokenResponse
 	(*DrainRequest)(nil),     // 29: skein.v1.DrainRequest
 	(*DrainResponse)(nil),    // 30: skein.v1.DrainResponse
-	(*Progress)(nil),         // 31: skein.v1.Progress
-	(*Line)(nil),             // 32: skein.v1.Line
-	(*History)(nil),          // 33: skein.v1.History
-	(*Member)(nil),           // 34: skein.v1.Member
-	(*Checkpoint)(nil),       // 35: skein.v1.Checkpoint
-	(*Spent)(nil),            // 36: skein.v1.Spent
+	(*ReplicaStatus)(nil),    // 31: skein.v1.ReplicaStatus
+	(*Progress)(nil),         // 32: skein.v1.Progress
+	(*Line)(nil),             // 33: skein.v1.Line
+	(*History)(nil),          // 34: skein.v1.History
+	(*Member)(nil),           // 35: skein.v1.Member
+	(*Checkpoint)(nil),       // 36: skein.v1.Checkpoint
+	(*Spent)(nil),            // 37: skein.v1.Spent
+	(*ReplicaOrder)(nil),     // 38: skein.v1.ReplicaOrder
 }
 var file_skein_v1_workers_proto_depIdxs = []int32{
-	31, // 0: skein.v1.JobProgress.progress:type_name -> skein.v1.Progress
-	32, // 1: skein.v1.JobLines.lines:type_name -> skein.v1.Line
-	33, // 2: skein.v1.JobLines.history:type_name -> skein.v1.History
-	0,  // 3: skein.v1.WorkerMessage.hello:type_name -> skein.v1.Hello
-	1,  // 4: skein.v1.WorkerMessage.heartbeat:type_name -> skein.v1.Heartbeat
-	3,  // 5: skein.v1.WorkerMessage.progress:type_name -> skein.v1.JobProgress
-	4,  // 6: skein.v1.WorkerMessage.store_read:type_name -> skein.v1.StoreRead
-	5,  // 7: skein.v1.WorkerMessage.lines:type_name -> skein.v1.JobLines
-	2,  // 8: skein.v1.WorkerMessage.pong:type_name -> skein.v1.Pong
-	34, // 9: skein.v1.Assignment.members:type_name -> skein.v1.Member
-	35, // 10: skein.v1.Assignment.resume:type_name -> skein.v1.Checkpoint
-	10, // 11: skein.v1.Assignment.sources:type_name -> skein.v1.Source
-	36, // 12: skein.v1.Sealed.spent:type_name -> skein.v1.Spent
-	8,  // 13: skein.v1.Orders.preparation:type_name -> skein.v1.Preparation
-	9,  // 14: skein.v1.Orders.assignment:type_name -> skein.v1.Assignment
-	13, // 15: skein.v1.Orders.probes:type_name -> skein.v1.StoreProbe
-	12, // 16: skein.v1.Orders.warm:type_name -> skein.v1.Warm
-	7,  // 17: skein.v1.LeaderMessage.welcome:type_name -> skein.v1.Welcome
-	14, // 18: skein.v1.LeaderMessage.orders:type_name -> skein.v1.Orders
-	15, // 19: skein.v1.LeaderMessage.ping:type_name -> skein.v1.Ping
-	17, // 20: skein.v1.PreparedRequest.sender:type_name -> skein.v1.Sender
-	35, // 21: skein.v1.PreparedRequest.step0:type_name -> skein.v1.Checkpoint
-	17, // 22: skein.v1.PublishRequest.sender:type_name -> skein.v1.Sender
-	35, // 23: skein.v1.PublishRequest.checkpoint:type_name -> skein.v1.Checkpoint
-	17, // 24: skein.v1.CompleteRequest.sender:type_name -> skein.v1.Sender
-	36, // 25: skein.v1.CompleteRequest.spent:type_name -> skein.v1.Spent
-	17, // 26: skein.v1.FailRequest.sender:type_name -> skein.v1.Sender
-	17, // 27: skein.v1.BrokenRequest.sender:type_name -> skein.v1.Sender
-	11, // 28: skein.v1.BrokenRequest.sealed:type_name -> skein.v1.Sealed
-	27, // 29: skein.v1.BrokenRequest.diverged:type_name -> skein.v1.Divergence
-	17, // 30: skein.v1.DrainRequest.sender:type_name -> skein.v1.Sender
-	6,  // 31: skein.v1.Workers.Session:input_type -> skein.v1.WorkerMessage
-	18, // 32: skein.v1.Workers.Prepared:input_type -> skein.v1.PreparedRequest
-	20, // 33: skein.v1.Workers.Publish:input_type -> skein.v1.PublishRequest
-	22, // 34: skein.v1.Workers.Complete:input_type -> skein.v1.CompleteRequest
-	24, // 35: skein.v1.Workers.Fail:input_type -> skein.v1.FailRequest
-	26, // 36: skein.v1.Workers.Broken:input_type -> skein.v1.BrokenRequest
-	29, // 37: skein.v1.Workers.Drain:input_type -> skein.v1.DrainRequest
-	16, // 38: skein.v1.Workers.Session:output_type -> skein.v1.LeaderMessage
-	19, // 39: skein.v1.Workers.Prepared:output_type -> skein.v1.PreparedResponse
-	21, // 40: skein.v1.Workers.Publish:output_type -> skein.v1.PublishResponse
-	23, // 41: skein.v1.Workers.Complete:output_type -> skein.v1.CompleteResponse
-	25, // 42: skein.v1.Workers.Fail:output_type -> skein.v1.FailResponse
-	28, // 43: skein.v1.Workers.Broken:output_type -> skein.v1.BrokenResponse
-	30, // 44: skein.v1.Workers.Drain:output_type -> skein.v1.DrainResponse
-	38, // [38:45] is the sub-list for method output_type
-	31, // [31:38] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	31, // 0: skein.v1.Heartbeat.replicas:type_name -> skein.v1.ReplicaStatus
+	32, // 1: skein.v1.JobProgress.progress:type_name -> skein.v1.Progress
+	33, // 2: skein.v1.JobLines.lines:type_name -> skein.v1.Line
+	34, // 3: skein.v1.JobLines.history:type_name -> skein.v1.History
+	0,  // 4: skein.v1.WorkerMessage.hello:type_name -> skein.v1.Hello
+	1,  // 5: skein.v1.WorkerMessage.heartbeat:type_name -> skein.v1.Heartbeat
+	3,  // 6: skein.v1.WorkerMessage.progress:type_name -> skein.v1.JobProgress
+	4,  // 7: skein.v1.WorkerMessage.store_read:type_name -> skein.v1.StoreRead
+	5,  // 8: skein.v1.WorkerMessage.lines:type_name -> skein.v1.JobLines
+	2,  // 9: skein.v1.WorkerMessage.pong:type_name -> skein.v1.Pong
+	35, // 10: skein.v1.Assignment.members:type_name -> skein.v1.Member
+	36, // 11: skein.v1.Assignment.resume:type_name -> skein.v1.Checkpoint
+	10, // 12: skein.v1.Assignment.sources:type_name -> skein.v1.Source
+	37, // 13: skein.v1.Sealed.spent:type_name -> skein.v1.Spent
+	8,  // 14: skein.v1.Orders.preparation:type_name -> skein.v1.Preparation
+	9,  // 15: skein.v1.Orders.assignment:type_name -> skein.v1.Assignment
+	13, // 16: skein.v1.Orders.probes:type_name -> skein.v1.StoreProbe
+	12, // 17: skein.v1.Orders.warm:type_name -> skein.v1.Warm
+	38, // 18: skein.v1.Orders.replicas:type_name -> skein.v1.ReplicaOrder
+	7,  // 19: skein.v1.LeaderMessage.welcome:type_name -> skein.v1.Welcome
+	14, // 20: skein.v1.LeaderMessage.orders:type_name -> skein.v1.Orders
+	15, // 21: skein.v1.LeaderMessage.ping:type_name -> skein.v1.Ping
+	17, // 22: skein.v1.PreparedRequest.sender:type_name -> skein.v1.Sender
+	36, // 23: skein.v1.PreparedRequest.step0:type_name -> skein.v1.Checkpoint
+	17, // 24: skein.v1.PublishRequest.sender:type_name -> skein.v1.Sender
+	36, // 25: skein.v1.PublishRequest.checkpoint:type_name -> skein.v1.Checkpoint
+	17, // 26: skein.v1.CompleteRequest.sender:type_name -> skein.v1.Sender
+	37, // 27: skein.v1.CompleteRequest.spent:type_name -> skein.v1.Spent
+	17, // 28: skein.v1.FailRequest.sender:type_name -> skein.v1.Sender
+	17, // 29: skein.v1.BrokenRequest.sender:type_name -> skein.v1.Sender
+	11, // 30: skein.v1.BrokenRequest.sealed:type_name -> skein.v1.Sealed
+	27, // 31: skein.v1.BrokenRequest.diverged:type_name -> skein.v1.Divergence
+	17, // 32: skein.v1.DrainRequest.sender:type_name -> skein.v1.Sender
+	6,  // 33: skein.v1.Workers.Session:input_type -> skein.v1.WorkerMessage
+	18, // 34: skein.v1.Workers.Prepared:input_type -> skein.v1.PreparedRequest
+	20, // 35: skein.v1.Workers.Publish:input_type -> skein.v1.PublishRequest
+	22, // 36: skein.v1.Workers.Complete:input_type -> skein.v1.CompleteRequest
+	24, // 37: skein.v1.Workers.Fail:input_type -> skein.v1.FailRequest
+	26, // 38: skein.v1.Workers.Broken:input_type -> skein.v1.BrokenRequest
+	29, // 39: skein.v1.Workers.Drain:input_type -> skein.v1.DrainRequest
+	16, // 40: skein.v1.Workers.Session:output_type -> skein.v1.LeaderMessage
+	19, // 41: skein.v1.Workers.Prepared:output_type -> skein.v1.PreparedResponse
+	21, // 42: skein.v1.Workers.Publish:output_type -> skein.v1.PublishResponse
+	23, // 43: skein.v1.Workers.Complete:output_type -> skein.v1.CompleteResponse
+	25, // 44: skein.v1.Workers.Fail:output_type -> skein.v1.FailResponse
+	28, // 45: skein.v1.Workers.Broken:output_type -> skein.v1.BrokenResponse
+	30, // 46: skein.v1.Workers.Drain:output_type -> skein.v1.DrainResponse
+	40, // [40:47] is the sub-list for method output_type
+	33, // [33:40] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_skein_v1_workers_proto_init() }
@@ -2633,6 +2655,7 @@ func file_skein_v1_workers_proto_init() {
 		return
 	}
 	file_skein_v1_job_proto_init()
+	file_skein_v1_services_proto_init()
 	file_skein_v1_workers_proto_msgTypes[1].OneofWrappers = []any{}
 	file_skein_v1_workers_proto_msgTypes[6].OneofWrappers = []any{
 		(*WorkerMessage_Hello)(nil),
