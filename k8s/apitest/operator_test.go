@@ -117,6 +117,9 @@ var unseen = map[string]string{
 	"patch events.k8s.io/events":                "an event that repeats itself for minutes",
 	"list skein.dev/skeinclusters":              older,
 	"list skein.dev/finetunejobs":               older,
+	"list skein.dev/modelservers":               older,
+	"patch skein.dev/modelservers":              "no ModelServer is made here; package operator tests its life",
+	"update skein.dev/modelservers/status":      "likewise",
 	"list apps/statefulsets":                    older,
 }
 
@@ -139,7 +142,7 @@ func TestTheOperatorMakesAClusterWithNoMoreRightsThanItNeeds(t *testing.T) {
 	if len(record.denied) > 0 {
 		t.Errorf("the operator lacks %q", record.denied)
 	}
-	if all := slices.Sorted(maps.Keys(record.wide)); !slices.Equal(all, []string{"skein.dev/finetunejobs", "skein.dev/skeinclusters"}) {
+	if all := slices.Sorted(maps.Keys(record.wide)); !slices.Equal(all, []string{"skein.dev/finetunejobs", "skein.dev/modelservers", "skein.dev/skeinclusters"}) {
 		t.Errorf("the operator has to keep all %q in memory", all)
 	}
 	for _, right := range slices.Sorted(maps.Keys(rights)) {

@@ -5,6 +5,7 @@ resources:
   - namespace.yaml
   - crd/skein.dev_skeinclusters.yaml
   - crd/skein.dev_finetunejobs.yaml
+  - crd/skein.dev_modelservers.yaml
   - rbac.yaml
   - operator.yaml
 images: # of `make image TAG=dev`, loaded on the nodes; or where you have pushed it

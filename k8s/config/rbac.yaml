@@ -20,10 +20,10 @@ rules:
     resources: [skeinclusters/finalizers]
     verbs: [update]
   - apiGroups: [skein.dev]
-    resources: [finetunejobs]
+    resources: [finetunejobs, modelservers]
     verbs: [list, watch, patch]
   - apiGroups: [skein.dev]
-    resources: [finetunejobs/status]
+    resources: [finetunejobs/status, modelservers/status]
     verbs: [update]
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -100,10 +100,10 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [skein.dev]
-    resources: [finetunejobs, skeinclusters]
+    resources: [finetunejobs, modelservers, skeinclusters]
     verbs: [get, list, watch, create, update, patch, delete, deletecollection]
   - apiGroups: [skein.dev]
-    resources: [finetunejobs/scale]
+    resources: [finetunejobs/scale, modelservers/scale]
     verbs: [get, update, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -114,5 +114,5 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [skein.dev]
-    resources: [finetunejobs, skeinclusters, finetunejobs/scale]
+    resources: [finetunejobs, modelservers, skeinclusters, finetunejobs/scale, modelservers/scale]
     verbs: [get, list, watch]

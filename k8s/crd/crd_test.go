@@ -21,7 +21,7 @@ var rewrite = flag.Bool("rewrite", false, "rewrite generated files instead of co
 
 func TestTheGeneratedDefinitionsAreCurrent(t *testing.T) {
 	for file, definition := range map[string]func() ([]byte, error){
-		"finetunejobs": FineTuneJob, "skeinclusters": SkeinCluster,
+		"finetunejobs": FineTuneJob, "skeinclusters": SkeinCluster, "modelservers": ModelServer,
 	} {
 		path := "../config/crd/skein.dev_" + file + ".yaml"
 		want, err := definition()

@@ -93,3 +93,20 @@ func SkeinCluster() ([]byte, error) {
 		column{name: "Message", kind: "string", path: ".status.conditions[?(@.type=='Degraded')].message", doc: "what is wrong with it"},
 	)))
 }
+
+// ModelServer is the definition of model servers, as YAML.
+func ModelServer() ([]byte, error) {
+	spec := structSchema(reflect.TypeFor[v1alpha1.ModelServerSpec]())
+	addRule(spec["properties"].(object)["autoscaling"].(object), "!has(self.minReplicas) || self.minReplicas <= self.maxReplicas", "minReplicas is more than maxReplicas; no number of replicas would do")
+	schema := whole("ModelServer is a model that the workers of a SkeinCluster serve.", spec, structSchema(reflect.TypeFor[v1alpha1.ModelServerStatus]()))
+	addRule(schema, "size(self.metadata.name) <= 64", "metadata.name: at most 64 characters, because it is the name of the service")
+	scale := object{"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
+	return yaml.Marshal(definition(v1alpha1.KindModelServer, "modelserver", "modelservers", []any{"msv"}, schema, object{"status": object{}, "scale": scale}, columns(
+		column{name: "Ready", kind: "integer", path: ".status.readyReplicas", doc: "replicas that answer"},
+		column{name: "Replicas", kind: "integer", path: ".status.replicas"},
+		column{name: "Running", kind: "integer", path: ".status.running", doc: "sequences"},
+		column{name: "Waiting", kind: "integer", path: ".status.waiting", doc: "sequences"},
+		column{name: "Age", kind: "date", path: ".metadata.creationTimestamp"},
+		column{name: "Message", kind: "string", path: ".status.conditions[?(@.type=='Ready')].message"},
+	)))
+}

@@ -31,7 +31,7 @@ func taken(t *testing.T) map[string]string {
 	t.Helper()
 	const generated = "# Taken over from k8s/config with `make generate`; do not edit.\n"
 	all := map[string]string{}
-	for _, kind := range []string{"skeinclusters", "finetunejobs"} {
+	for _, kind := range []string{"skeinclusters", "finetunejobs", "modelservers"} {
 		name := "skein.dev_" + kind + ".yaml"
 		head, rest, ok := strings.Cut(read(t, "../config/crd/"+name), "metadata:\n")
 		if !ok {

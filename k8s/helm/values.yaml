@@ -29,4 +29,4 @@ priorityClassName: ""
 crds:
   install: true # and upgrade; uninstalling the chart leaves them, and all clusters and jobs with them
 roles:
-  aggregate: true # the roles edit and view of every namespace get SkeinClusters and FineTuneJobs
+  aggregate: true # the roles edit and view of every namespace get SkeinClusters, FineTuneJobs and ModelServers

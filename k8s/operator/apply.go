@@ -119,7 +119,7 @@ func (s shared) tell(about client.Object, bad bool, reason, action, text string)
 }
 
 // expected are reasons of conditions that end by themselves.
-var expected = []string{v1alpha1.ReasonStarting, v1alpha1.ReasonClusterNotReady, v1alpha1.ReasonWaitsForQueue, v1alpha1.ReasonSuspended}
+var expected = []string{v1alpha1.ReasonStarting, v1alpha1.ReasonReplicasStarting, v1alpha1.ReasonClusterNotReady, v1alpha1.ReasonWaitsForQueue, v1alpha1.ReasonSuspended}
 
 // tellConditions leaves an event for each condition whose status or reason has changed; one, if
 // several say the same.

@@ -61,15 +61,16 @@ var demandChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 
 // sight is the state of a cluster as the operator reads it in one look.
 type sight struct {
-	api     Coordinators // nil: there are no certificates to ask the coordinators with
-	known   bool         // whether the leader has answered
-	silence string       // why it has not
-	nodes   *skeinv1.NodesResponse
-	jobs    []*skeinv1.Job // that are not over
-	set     *appsv1.StatefulSet
-	pods    []corev1.Pod // of coordinators
-	workers []corev1.Pod
-	files   issued // that workers are to have
+	api      Coordinators // nil: there are no certificates to ask the coordinators with
+	known    bool         // whether the leader has answered
+	silence  string       // why it has not
+	nodes    *skeinv1.NodesResponse
+	jobs     []*skeinv1.Job // that are not over
+	services []*skeinv1.Service
+	set      *appsv1.StatefulSet
+	pods     []corev1.Pod // of coordinators
+	workers  []corev1.Pod
+	files    issued // that workers are to have
 }
 
 // Reconcile implements reconcile.Reconciler.
@@ -104,7 +105,7 @@ func (r *clusters) Reconcile(ctx context.Context, request reconcile.Request) (re
 	setMetrics(request.NamespacedName, c.Status) // in silence too: an autoscaler takes a metric that is gone for 0
 	err = errors.Join(err, r.store(ctx, was, c))
 	again := r.config.PollIdle
-	if s == nil || !s.known || len(s.jobs) > 0 || meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionProgressing) {
+	if s == nil || !s.known || len(s.jobs)+len(s.services) > 0 || meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionProgressing) {
 		again = r.config.Poll
 	}
 	return answer(again, err)
@@ -166,6 +167,9 @@ func (r *clusters) ask(ctx context.Context, c *v1alpha1.SkeinCluster, s *sight) 
 	}
 	if s.nodes, err = s.api.Nodes(ctx); err == nil {
 		s.jobs, err = s.api.List(ctx, true)
+	}
+	if err == nil {
+		s.services, err = servicesOf(ctx, s.api)
 	}
 	if s.known = err == nil; !s.known {
 		s.silence = err.Error()

@@ -33,6 +33,9 @@ type Coordinators interface {
 	Pause(ctx context.Context, id, reason string) error
 	Resume(ctx context.Context, id string) error
 	Scale(ctx context.Context, id string, workers int32) (useful int32, err error)
+	Deploy(ctx context.Context, spec *skeinv1.ServiceSpec) error
+	RemoveService(ctx context.Context, name string) error
+	Services(ctx context.Context) ([]*skeinv1.Service, error)
 	Nodes(ctx context.Context) (*skeinv1.NodesResponse, error)
 	AddCoordinator(ctx context.Context, id, address string) error
 	RemoveCoordinator(ctx context.Context, id string, force bool) error

@@ -1,4 +1,4 @@
-// Package operator runs the controllers of SkeinClusters and FineTuneJobs. Package policy
+// Package operator runs the controllers of SkeinClusters, FineTuneJobs and ModelServers. Package policy
 // decides; this package reads the API server and the coordinators, carries out the decisions,
 // and writes the status. It speaks to coordinators as any user does.
 package operator
@@ -106,7 +106,7 @@ const lock = "skein-operator"
 // Those that do not answer take seconds, which must not hold up other clusters.
 const atOnce = 32
 
-// options are those of the manager of both controllers.
+// options are those of the manager of all controllers.
 func options(c Config) (ctrl.Options, error) {
 	o := ctrl.Options{
 		Scheme: Scheme(), Metrics: server.Options{BindAddress: c.Metrics}, HealthProbeBindAddress: c.Health,
@@ -149,6 +149,7 @@ func Run(ctx context.Context, to *rest.Config, c Config) error {
 	err = errors.Join(
 		(&clusters{shared: shared{m.GetClient(), m.GetAPIReader(), m.GetEventRecorder(lock), contacts, c}, memory: newMemory(), grouped: groups}).setup(m),
 		(&jobs{shared{m.GetClient(), m.GetAPIReader(), m.GetEventRecorder(lock), contacts, c}}).setup(m),
+		(&servers{shared{m.GetClient(), m.GetAPIReader(), m.GetEventRecorder(lock), contacts, c}}).setup(m),
 		m.AddHealthzCheck("healthz", healthz.Ping), m.AddReadyzCheck("readyz", healthz.Ping),
 	)
 	if err != nil {

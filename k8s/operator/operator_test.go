@@ -41,7 +41,7 @@ type rig struct {
 func newRig(t *testing.T, objects ...client.Object) *rig {
 	t.Helper()
 	c := fake.NewClientBuilder().WithScheme(operator.Scheme()).WithObjects(objects...).
-		WithStatusSubresource(&v1alpha1.SkeinCluster{}, &v1alpha1.FineTuneJob{}, &appsv1.StatefulSet{}, &corev1.Pod{}).Build()
+		WithStatusSubresource(&v1alpha1.SkeinCluster{}, &v1alpha1.FineTuneJob{}, &v1alpha1.ModelServer{}, &appsv1.StatefulSet{}, &corev1.Pod{}).Build()
 	r := &rig{T: t, Client: c, coordinators: &operatortest.Coordinators{}}
 	r.clusters, r.jobs = operator.Reconcilers(c, operator.Config{Dial: r.coordinators.Dial})
 	return r

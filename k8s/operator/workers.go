@@ -173,6 +173,9 @@ func (r *clusters) fleet(c *v1alpha1.SkeinCluster, s *sight, now time.Time) poli
 	for _, j := range s.jobs {
 		f.Demands = append(f.Demands, policy.DemandOf(j))
 	}
+	for _, v := range s.services {
+		f.Demands = append(f.Demands, policy.ServiceDemand(v))
+	}
 	nodes := map[string]*skeinv1.WorkerNode{}
 	for _, n := range s.nodes.GetWorkers() {
 		nodes[n.GetWorker()] = n

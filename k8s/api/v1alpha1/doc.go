@@ -1,5 +1,5 @@
 // Package v1alpha1 has the objects that users of Kubernetes write: a SkeinCluster is a cluster
-// of Skein, a FineTuneJob one job on it. The fields of a job are those of the job file and are
+// of Skein, a FineTuneJob one job on it, a ModelServer a model that it serves. The fields of a job are those of the job file and are
 // read by package jobspec.
 package v1alpha1
 
@@ -18,11 +18,12 @@ var GroupVersion = schema.GroupVersion{Group: convention.Group, Version: convent
 const (
 	KindSkeinCluster = "SkeinCluster"
 	KindFineTuneJob  = "FineTuneJob"
+	KindModelServer  = "ModelServer"
 )
 
 // AddToScheme makes the kinds known.
 func AddToScheme(s *runtime.Scheme) error {
-	s.AddKnownTypes(GroupVersion, &SkeinCluster{}, &SkeinClusterList{}, &FineTuneJob{}, &FineTuneJobList{})
+	s.AddKnownTypes(GroupVersion, &SkeinCluster{}, &SkeinClusterList{}, &FineTuneJob{}, &FineTuneJobList{}, &ModelServer{}, &ModelServerList{})
 	metav1.AddToGroupVersion(s, GroupVersion)
 	return nil
 }
@@ -41,7 +42,7 @@ const (
 	// Controller is the manager of jobs whose spec.managedBy is left out.
 	Controller = "skein.dev/operator"
 
-	// Finalizer keeps a FineTuneJob until its job is over at the coordinators.
+	// Finalizer keeps a FineTuneJob until its job is over at the coordinators, and a ModelServer until its service is gone.
 	Finalizer = "skein.dev/cancel"
 )
 
@@ -97,4 +98,6 @@ const (
 	ReasonQuotaExceeded    = "QuotaExceeded"
 	ReasonUnschedulable    = "Unschedulable"
 	ReasonNoRoom           = "NoRoom"
+	ReasonReplicasStarting = "ReplicasStarting"
+	ReasonReplicaFailed    = "ReplicaFailed"
 )

@@ -9,10 +9,10 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [skein.dev]
-    resources: [finetunejobs, skeinclusters]
+    resources: [finetunejobs, modelservers, skeinclusters]
     verbs: [get, list, watch, create, update, patch, delete, deletecollection]
   - apiGroups: [skein.dev]
-    resources: [finetunejobs/scale]
+    resources: [finetunejobs/scale, modelservers/scale]
     verbs: [get, update, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -23,5 +23,5 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [skein.dev]
-    resources: [finetunejobs, skeinclusters, finetunejobs/scale]
+    resources: [finetunejobs, modelservers, skeinclusters, finetunejobs/scale, modelservers/scale]
     verbs: [get, list, watch]

@@ -2,4 +2,6 @@
 {{ .Files.Get "files/skein.dev_skeinclusters.yaml" }}
 ---
 {{ .Files.Get "files/skein.dev_finetunejobs.yaml" }}
+---
+{{ .Files.Get "files/skein.dev_modelservers.yaml" }}
 {{- end }}

@@ -29,6 +29,7 @@ type Coordinators struct {
 	workers  []*skeinv1.WorkerNode
 	jobs     []*skeinv1.Job
 	requests map[string]request
+	services map[string]*skeinv1.Service
 	asked    []string      // calls that changed something, in order
 	first    skeinv1.Phase // of a new job
 }
