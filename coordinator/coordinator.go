@@ -219,6 +219,7 @@ func Start(c Config) (*Coordinator, error) {
 	)
 	skeinv1.RegisterJobsServer(co.server, jobs{Coordinator: co})
 	skeinv1.RegisterHistoriesServer(co.server, histories{jobs: jobs{Coordinator: co}})
+	skeinv1.RegisterModelsServer(co.server, models{Coordinator: co})
 	skeinv1.RegisterSweepsServer(co.server, sweeps{Coordinator: co})
 	skeinv1.RegisterServicesServer(co.server, services{Coordinator: co})
 	skeinv1.RegisterWorkersServer(co.server, workers{Coordinator: co})

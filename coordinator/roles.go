@@ -39,6 +39,13 @@ var mayCall = map[string][]pki.Role{
 	skeinv1.Sweeps_GetSweep_FullMethodName:    users,
 	skeinv1.Sweeps_ListSweeps_FullMethodName:  users,
 
+	skeinv1.Models_AddVersion_FullMethodName:    {pki.Client, pki.Admin},
+	skeinv1.Models_Evaluate_FullMethodName:      {pki.Client, pki.Admin},
+	skeinv1.Models_RemoveVersion_FullMethodName: {pki.Client, pki.Admin},
+	skeinv1.Models_Promote_FullMethodName:       users,
+	skeinv1.Models_GetModel_FullMethodName:      users,
+	skeinv1.Models_ListModels_FullMethodName:    users,
+
 	skeinv1.Services_Deploy_FullMethodName:         {pki.Client, pki.Admin},
 	skeinv1.Services_ScaleService_FullMethodName:   users,
 	skeinv1.Services_RemoveService_FullMethodName:  users,

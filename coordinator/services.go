@@ -42,7 +42,7 @@ func (s services) Deploy(ctx context.Context, r *skeinv1.DeployRequest) (*skeinv
 		return &skeinv1.DeployResponse{}, nil
 	}
 	if d.Model != "" && len(state.Served(&fsm.Service{Deploy: *d})) == 0 {
-		return nil, status.Errorf(codes.NotFound, "%s is no path, and the cluster has no version of a model of that name; give %s=PATH", d.Model, d.Name)
+		return nil, status.Errorf(codes.NotFound, "%s is no path, and no model of that name has a version in use; give %s=PATH, or see `skein models`", d.Model, d.Name)
 	}
 	if older := s.without(ctx, skeinv1.FeatureServices); len(older) > 0 {
 		return nil, status.Errorf(codes.FailedPrecondition, "this cluster takes no service while it has coordinators of a release without them: %s; upgrade those (docs/UPGRADING.md)",

@@ -186,7 +186,7 @@ func TestCertificatesThatACoordinatorCannotServeWithAreRefusedAtItsStart(t *test
 // methods lists every method that a coordinator serves.
 func methods() []string {
 	var list []string
-	for _, d := range []grpc.ServiceDesc{skeinv1.Jobs_ServiceDesc, skeinv1.Histories_ServiceDesc, skeinv1.Sweeps_ServiceDesc, skeinv1.Services_ServiceDesc, skeinv1.Workers_ServiceDesc, skeinv1.Cluster_ServiceDesc} {
+	for _, d := range []grpc.ServiceDesc{skeinv1.Jobs_ServiceDesc, skeinv1.Histories_ServiceDesc, skeinv1.Sweeps_ServiceDesc, skeinv1.Models_ServiceDesc, skeinv1.Services_ServiceDesc, skeinv1.Workers_ServiceDesc, skeinv1.Cluster_ServiceDesc} {
 		for _, m := range d.Methods {
 			list = append(list, "/"+d.ServiceName+"/"+m.MethodName)
 		}

@@ -104,7 +104,7 @@ func (f *clusterFlags) again() string {
 }
 
 // suggestion finds the commands of a text that talk to a cluster.
-var suggestion = regexp.MustCompile("`(skein (?:jobs|sweep|describe|logs|watch|wait|scale|pause|resume|cancel|deploy|nodes)\\b[^`]*?)(?: --kube)?`")
+var suggestion = regexp.MustCompile("`(skein (?:jobs|sweep|describe|logs|watch|wait|scale|pause|resume|cancel|deploy|models|promote|rollback|nodes)\\b[^`]*?)(?: --kube)?`")
 
 // advice adds flags to the commands that a text suggests, so that they talk to the same cluster. The author of the
 // text, mostly a coordinator, does not know by which addresses its reader came.

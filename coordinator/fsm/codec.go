@@ -133,7 +133,7 @@ func (s *State) index() error {
 			return fmt.Errorf("worker %q is not whole", name)
 		}
 	}
-	return errors.Join(s.checkSweeps(), s.checkServices())
+	return errors.Join(s.checkSweeps(), s.checkServices(), s.checkModels())
 }
 
 // frame puts magic, version and length before a body and a checksum behind it.

@@ -182,6 +182,11 @@ var kinds = map[string]func() Decision{
 	"advance":  func() Decision { return new(Advance) },
 	"score":    func() Decision { return new(Score) },
 
+	"add-version":    func() Decision { return new(AddVersion) },
+	"evaluate":       func() Decision { return new(Evaluate) },
+	"promote":        func() Decision { return new(Promote) },
+	"remove-version": func() Decision { return new(RemoveVersion) },
+
 	"deploy":        func() Decision { return new(Deploy) },
 	"scale-service": func() Decision { return new(ScaleService) },
 	"undeploy":      func() Decision { return new(Undeploy) },

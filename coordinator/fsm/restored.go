@@ -19,6 +19,7 @@ func (s *State) Restored(at int64) *State {
 	out := New()
 	out.Epoch = uint64(max(at, int64(s.Epoch)+1, 1))
 	out.Index, out.Sweeps = s.Index+restoreGap, maps.Clone(s.Sweeps)
+	out.Models = maps.Clone(s.Models)
 	e := Entry{At: at, Reason: "the coordinators were restored from a backup"}
 	out.restoreServices(s, e)
 	for id, old := range s.Jobs {

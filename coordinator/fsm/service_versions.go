@@ -9,4 +9,15 @@ type ServedVersion struct {
 
 // Served lists the versions that the replicas of a service are to hold, the one in use first. A service that names no model of
 // the registry has none: its settings say what it serves.
-func (s *State) Served(*Service) []ServedVersion { return nil }
+func (s *State) Served(service *Service) (versions []ServedVersion) {
+	m := s.Models[service.Model]
+	if m == nil {
+		return nil
+	}
+	for _, number := range []int{m.InUse, m.Previous} {
+		if v := m.Version(number); v != nil {
+			versions = append(versions, ServedVersion{Name: m.Title(number), Path: v.Path, Base: v.Base})
+		}
+	}
+	return versions
+}

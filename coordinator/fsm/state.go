@@ -17,6 +17,7 @@ import (
 
 	"github.com/skein-ml/skein/coordinator/ledger"
 	"github.com/skein-ml/skein/jobspec"
+	"github.com/skein-ml/skein/registry"
 	"github.com/skein-ml/skein/shard"
 )
 
@@ -48,6 +49,8 @@ type State struct {
 	// Services by name; nil while there is none. LastReplica is the number of the newest replica of any.
 	Services    map[string]*Service `json:"services,omitempty"`
 	LastReplica uint64              `json:"lastReplica,omitempty"`
+	// Models of the registry by name.
+	Models map[string]*registry.Model `json:"models,omitempty"`
 
 	// requests maps the id of a submission to its job: always what Jobs says.
 	requests map[string]string
@@ -243,7 +246,7 @@ func New() *State {
 // Clone returns a state that later entries do not change.
 func (s *State) Clone() *State {
 	return &State{Index: s.Index, Epoch: s.Epoch, Jobs: maps.Clone(s.Jobs), Workers: maps.Clone(s.Workers), Sweeps: maps.Clone(s.Sweeps), requests: maps.Clone(s.requests),
-		Services: maps.Clone(s.Services), LastReplica: s.LastReplica}
+		Services: maps.Clone(s.Services), LastReplica: s.LastReplica, Models: maps.Clone(s.Models)}
 }
 
 // Queue lists the jobs in the order in which they get workers: by priority, then by

@@ -63,6 +63,11 @@ const policy = `
 	# A sweep decides from numbers alone.
 	jobspec, eval/compare < sweep
 
+	# The registry holds names, hashes and scores. Its clients read the files, and write cards.
+	eval/compare < registry
+	registry, jobspec < registry/card
+	registry, jobspec, checkpoint < registry/files
+
 	# The ring sees bytes and a type; checkpoints see ranges and names.
 	shard < allreduce, checkpoint
 
@@ -89,14 +94,14 @@ const policy = `
 	# Path of control. It moves names and numbers, never tensors: nothing of the
 	# path of data but arithmetic. The deciders sit above the state that they read.
 	NONE < coordinator/ledger
-	proto, shard, protocol, jobspec, sweep, coordinator/ledger < coordinator/fsm
+	proto, shard, protocol, jobspec, sweep, registry, coordinator/ledger < coordinator/fsm
 	coordinator/fsm < coordinator/scheduler, coordinator/membership, coordinator/recovery, coordinator/raftlog
 	coordinator/scheduler, coordinator/membership, coordinator/recovery < coordinator/clusterview
 	coordinator/clusterview, coordinator/raftlog < coordinator
 
 	# The user's side of a cluster, and a whole cluster on one machine. They reach
 	# workers through coordinators only.
-	proto, jobspec, checkpoint, sweep < client
+	proto, jobspec, checkpoint, sweep, registry < client
 	client, coordinator < fleet
 	client < web, report
 
@@ -124,7 +129,7 @@ const policy = `
 	worker/trainer, device/cpu < bench
 
 	# Binaries and tools see everything; nothing sees them.
-	advise, bench, sim, worker, worker/forecast, serve, data/check, data/review, data/version, eval/panel, coordinator, client, fleet, web, report, device/cpu, device/cuda, device/opaque, k8s/operator, k8s/access/accesstest < cmd, examples, scripts
+	advise, bench, sim, registry/card, registry/files, worker, worker/forecast, serve, data/check, data/review, data/version, eval/panel, coordinator, client, fleet, web, report, device/cpu, device/cuda, device/opaque, k8s/operator, k8s/access/accesstest < cmd, examples, scripts
 `
 
 func TestImportsFollowPolicy(t *testing.T) {

@@ -3,4 +3,4 @@
 // describes how a call is refused.
 package skeinv1
 
-//go:generate go run -C ../../../tools/proto . ../../proto skein/v1/job.proto skein/v1/jobs.proto skein/v1/workers.proto skein/v1/cluster.proto skein/v1/refusal.proto skein/v1/sweeps.proto skein/v1/services.proto
+//go:generate go run -C ../../../tools/proto . ../../proto skein/v1/job.proto skein/v1/jobs.proto skein/v1/workers.proto skein/v1/cluster.proto skein/v1/refusal.proto skein/v1/sweeps.proto skein/v1/models.proto skein/v1/services.proto
