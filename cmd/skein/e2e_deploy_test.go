@@ -10,12 +10,14 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
 	"github.com/skein-ml/skein/client"
 	"github.com/skein-ml/skein/internal/pki"
 	"github.com/skein-ml/skein/internal/short"
+	skeinv1 "github.com/skein-ml/skein/proto/skein/v1"
 	"github.com/skein-ml/skein/worker/workertest"
 )
 
@@ -35,6 +37,31 @@ func (r *rig) settled(name string, without ...string) (s client.Service) {
 			!slices.ContainsFunc(s.Replicas, func(p client.Replica) bool { return p.Outdated || slices.Contains(without, p.Worker) })
 	})
 	return s
+}
+
+// endpoints follows the cluster as a router does. The function returns the ready replicas of each table so far.
+func (r *rig) endpoints() func() []int {
+	var mu sync.Mutex
+	var ready []int
+	var watcher sync.WaitGroup
+	c := r.client()
+	watcher.Go(func() {
+		_ = c.WatchEndpoints(r.Context(), func(services []*skeinv1.Service) { // until the test ends
+			n := 0
+			for _, s := range services {
+				n += s.Ready()
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			ready = append(ready, n)
+		})
+	})
+	r.Cleanup(watcher.Wait)
+	return func() []int {
+		mu.Lock()
+		defer mu.Unlock()
+		return slices.Clone(ready)
+	}
 }
 
 // askReplica returns the greedy completion of a replica.
@@ -70,11 +97,18 @@ func TestReplicasOutliveWorkersAndCoordinators(t *testing.T) {
 	}
 	allAnswer("at first")
 
+	tables := r.endpoints()
+	r.eventually("a router has a table", func() bool { return len(tables()) > 0 })
 	r.kill("c1")
+	before := len(tables())
 	allAnswer("without a coordinator")
 	r.coordinator(1)
 	if again := r.settled("tiny"); again.Replicas[0].URL != s.Replicas[0].URL || again.Replicas[1].URL != s.Replicas[1].URL {
 		t.Errorf("a new leader has replaced %v by %v", s.Replicas, again.Replicas)
+	}
+	r.eventually("the next leader sends a table", func() bool { return len(tables()) > before })
+	if ready := tables(); slices.Min(ready) != 2 {
+		t.Errorf("across two leaders a router saw %v ready replicas", ready)
 	}
 
 	lost := s.Replicas[0].Worker
