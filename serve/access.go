@@ -14,10 +14,10 @@ import (
 // admit returns the named key of a request, if it has one, and refuses whoever knows no key.
 func (s *Server) admit(r *http.Request) (*apiKey, error) {
 	if s.Trusted {
-		return nil, nil
+		return routedOf(r.Context()).key, nil
 	}
 	if s.Key == "" && s.keys == nil {
-		return nil, admitLocal(r)
+		return routedOf(r.Context()).key, admitLocal(r)
 	}
 	got, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	if !ok {

@@ -17,6 +17,7 @@ type record struct {
 	http.ResponseWriter
 	status   int
 	key      string // its name
+	detail   string // what a [Backend] says of it
 	choices  []*choice
 	settings *settings // of the choices
 }
@@ -74,6 +75,9 @@ func (s *Server) log(r *http.Request, rec *record, began time.Time) {
 		line += fmt.Sprintf(" %d+%d tokens", u.Prompt, u.Completion)
 	}
 	line += fmt.Sprintf(" %.2f s", time.Since(began).Seconds())
+	if rec.detail != "" {
+		line += ", " + rec.detail
+	}
 	if rec.key != "" {
 		line += ", key " + rec.key
 	}

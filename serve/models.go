@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -42,7 +43,7 @@ func (s *Server) hold(ctx context.Context, name string) *servedModel {
 
 // model is the model that a request names; one that names none gets the first that its key allows.
 func (s *Server) model(ctx context.Context, name string) (*servedModel, error) {
-	if name == "" {
+	if name = cmp.Or(routedOf(ctx).version, name); name == "" {
 		name = s.firstAllowed(ctx)
 	}
 	for _, name := range aliases(name) {

@@ -139,7 +139,8 @@ func (q *responsesRequest) messages() ([]json.RawMessage, error) {
 		earlier, ok := q.items.find(itemKey{q.owner, item.ID})
 		switch referenced += len(earlier.text); {
 		case !ok:
-			return nil, refuse("input", fmt.Sprintf("input refers to the item %.60q, which this server does not have (any more): set store to false, and send the whole conversation", item.ID))
+			return nil, refuse("input", fmt.Sprintf("input refers to the item %.60q, which this server does not have (any more): set store to false, and send the whole conversation", item.ID)).
+				withCode(http.StatusBadRequest, "item_not_found")
 		case referenced > settingsMax:
 			return nil, tooLarge("what input refers to", settingsMax)
 		case earlier.callID != "":

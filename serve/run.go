@@ -66,20 +66,15 @@ func (c Config) Validate() error {
 		return fmt.Errorf("--at-once is %d; give 1 to %d", c.Engine.Batch, QueueMax)
 	case c.Engine.PrefillChunk != 0 && c.Engine.PrefillChunk < device.PageRows:
 		return fmt.Errorf("--prefill-chunk is %d; give at least %d, or 0 for whole prompts", c.Engine.PrefillChunk, device.PageRows)
-	case c.ShutdownTimeout < 0:
-		return fmt.Errorf("--shutdown-timeout is %v; give a time such as 25s, or 0 to end answers at once", c.ShutdownTimeout)
 	case len(c.Adapters) > 0 && len(c.Models) != 1:
 		return fmt.Errorf("--adapter is for adapters over one MODEL, and %d are named", len(c.Models))
 	case c.AdapterDir != "" && len(c.Models) != 1:
 		return fmt.Errorf("--adapter-dir is for adapters over one MODEL, and %d are named", len(c.Models))
 	case c.loadsAdapters() && c.AdaptersMax < 1:
 		return fmt.Errorf("--max-adapters is %d; give at least 1", c.AdaptersMax)
-	case (c.TLSCert == "") != (c.TLSKey == ""):
-		return errors.New("--tls-cert and --tls-key belong together")
-	case !reach.HereOnly(c.Listen) && c.Key == "" && c.KeyFile == "":
-		return fmt.Errorf("other machines reach %s: put a key that requests have to know into %s, or give --api-keys", c.Listen, KeyVariable)
-	case !reach.HereOnly(c.Listen) && c.TLSCert == "" && !c.Insecure:
-		return fmt.Errorf("other machines reach %s, and would send the key unencrypted: give --tls-cert and --tls-key, or --insecure if a proxy in front encrypts", c.Listen)
+	}
+	if err := c.checkPort(); err != nil {
+		return err
 	}
 	if c.Train != nil {
 		if err := finetuning.CheckSettings(c.Train.Settings); err != nil {
@@ -100,6 +95,21 @@ func (c Config) Validate() error {
 		if taken[a.Name] {
 			return fmt.Errorf("the model and an adapter are both called %q: give one another name", a.Name)
 		}
+	}
+	return nil
+}
+
+// checkPort names a fault in how requests are taken, such as an address that other machines reach without a key.
+func (c Config) checkPort() error {
+	switch {
+	case c.ShutdownTimeout < 0:
+		return fmt.Errorf("--shutdown-timeout is %v; give a time such as 25s, or 0 to end answers at once", c.ShutdownTimeout)
+	case (c.TLSCert == "") != (c.TLSKey == ""):
+		return errors.New("--tls-cert and --tls-key belong together")
+	case !reach.HereOnly(c.Listen) && c.Key == "" && c.KeyFile == "":
+		return fmt.Errorf("other machines reach %s: put a key that requests have to know into %s, or give --api-keys", c.Listen, KeyVariable)
+	case !reach.HereOnly(c.Listen) && c.TLSCert == "" && !c.Insecure:
+		return fmt.Errorf("other machines reach %s, and would send the key unencrypted: give --tls-cert and --tls-key, or --insecure if a proxy in front encrypts", c.Listen)
 	}
 	return nil
 }
@@ -129,16 +139,7 @@ func Run(ctx context.Context, c Config) (err error) {
 		return err
 	}
 	front := &gate{opened: make(chan struct{})}
-	web := &http.Server{Handler: front, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
-	failed := make(chan error, 1)
-	go func() { failed <- web.Serve(listener) }()
-	shutDown := func() {
-		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWords)
-		defer cancel()
-		_ = web.Shutdown(last) // whoever does not listen is cut off
-		_ = web.Close()
-		_ = listener.Close() // if Serve has not begun yet
-	}
+	failed, shutDown := answerOn(listener, front)
 	s, err := c.server(ctx)
 	if front.open(s); err != nil {
 		shutDown()
@@ -154,14 +155,33 @@ func Run(ctx context.Context, c Config) (err error) {
 	case err = <-failed:
 	case <-ctx.Done():
 	}
-	if n := s.inFlight.drain(); n > 0 && c.ShutdownTimeout > 0 {
-		c.note("finishing %s, for at most %v", console.Plural(n, "request"), c.ShutdownTimeout)
-	}
-	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.ShutdownTimeout)
-	defer cancel()
-	s.Drain(grace)
+	s.drainFor(c.ShutdownTimeout)
 	shutDown()
 	return errors.Join(err, s.Close())
+}
+
+// answerOn answers the requests of a listener until shutDown is called, or it fails.
+func answerOn(listener net.Listener, h http.Handler) (failed <-chan error, shutDown func()) {
+	web := &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
+	ended := make(chan error, 1)
+	go func() { ended <- web.Serve(listener) }()
+	return ended, func() {
+		last, cancel := context.WithTimeout(context.Background(), lastWords)
+		defer cancel()
+		_ = web.Shutdown(last) // whoever does not listen is cut off
+		_ = web.Close()
+		_ = listener.Close() // if Serve has not begun yet
+	}
+}
+
+// drainFor is [Server.Drain] for at most a time, which it tells the operator.
+func (s *Server) drainFor(timeout time.Duration) {
+	if n := s.inFlight.drain(); n > 0 && timeout > 0 {
+		s.note("finishing %s, for at most %v", console.Plural(n, "request"), timeout)
+	}
+	grace, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	s.Drain(grace)
 }
 
 // checkFiles shows a fault in the key file or a folder before the models are loaded.

@@ -229,6 +229,11 @@ func (s *Server) routes() {
 	for pattern, answer := range s.FineTuning.Routes() {
 		routes[pattern] = s.fineTuning(answer)
 	}
+	s.handle(routes, s.ready)
+}
+
+// handle has the server answer routes, probes and metrics.
+func (s *Server) handle(routes map[string]route, ready http.HandlerFunc) {
 	for pattern, answer := range routes {
 		s.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			if err := s.answer(w, r, answer); err != nil && r.Context().Err() == nil {
@@ -239,7 +244,7 @@ func (s *Server) routes() {
 	s.mux.HandleFunc("GET "+pathMetrics, s.scrape)
 	s.mux.HandleFunc("GET "+pathHealth, alive)
 	s.mux.HandleFunc("GET "+pathLiveness, alive)
-	s.mux.HandleFunc("GET "+pathReadiness, s.ready)
+	s.mux.HandleFunc("GET "+pathReadiness, ready)
 	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		refuse("", fmt.Sprintf("there is no %s %s: the routes are /v1/chat/completions, /v1/responses, /v1/messages, /v1/completions and /v1/models", r.Method, r.URL.Path)).
 			withCode(http.StatusNotFound, "unknown_url").write(w, r)
@@ -247,7 +252,7 @@ func (s *Server) routes() {
 }
 
 // route answers a request, or returns an error before it has written anything.
-type route func(http.ResponseWriter, *http.Request) error
+type route = func(http.ResponseWriter, *http.Request) error
 
 // answer passes a request that is admitted to its route.
 func (s *Server) answer(w http.ResponseWriter, r *http.Request, to route) error {

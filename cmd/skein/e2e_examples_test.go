@@ -35,11 +35,12 @@ func examplesJob(t *testing.T) workertest.Job {
 var notHere = []string{
 	"bench smollm2", // minutes and gigabytes; make bench-quick runs it on little data
 	"skein coordinator --id", "skein worker", "skein coordinator add", "skein coordinator remove", "skein coordinator restore", "--tls ",
-	"skein serve", // until it is stopped: TestServeAnswersUntilItIsStopped
-	"skein man ~", // it writes into the home folder; packages have the pages
-	"skein page",  // it runs until Ctrl-C: TestTheAddressThatIsPrintedOpensThePage
-	"judge-page",  // the same: TestAKilledJudgesPageLosesNoVerdict
-	"--kube",      // TestEveryExampleThatNamesKubernetesDoesWhatItSays
+	"skein serve",  // until it is stopped: TestServeAnswersUntilItIsStopped
+	"skein router", // the same: TestARouterReachesReplicasWithItsCertificateAndDrains
+	"skein man ~",  // it writes into the home folder; packages have the pages
+	"skein page",   // it runs until Ctrl-C: TestTheAddressThatIsPrintedOpensThePage
+	"judge-page",   // the same: TestAKilledJudgesPageLosesNoVerdict
+	"--kube",       // TestEveryExampleThatNamesKubernetesDoesWhatItSays
 }
 
 // placed puts the cluster and the job of a test into an example.

@@ -75,7 +75,7 @@ Exit status:
 		if strings.HasPrefix(unknownFlag(err), "resume") && c.Name() == "train" {
 			return usageError{fmt.Errorf("%s; skein train goes on from the newest checkpoint by itself when the same command is given again", plainly(err))}
 		}
-		if unknownFlag(err) == "api-key" && c.Name() == "serve" {
+		if unknownFlag(err) == "api-key" && (c.Name() == "serve" || c.Name() == "router") {
 			return usageError{fmt.Errorf("%s; put the key into the variable %s, or several into a file for --api-keys", plainly(err), serve.KeyVariable)}
 		}
 		if key := keyAsFlag(c, err); key != "" {
@@ -91,7 +91,7 @@ Exit status:
 		newImport(std), newImportRecipe(std), newMerge(std, eng), newAdapters(std), newData(std, eng), newDoctor(std), newBench(std), newVersion(std), newMan(std))
 	group(root, "On a cluster, from any machine:", newSubmit(std), newJobs(std), newDescribe(std), newLogs(std), newWatch(std), newPage(std), newWait(std),
 		newScale(std), newPause(std), newResume(std), newCancel(std), newDeploy(std), newNodes(std), newPortForward(std))
-	group(root, "To run a cluster:", newCoordinator(std), endOnGPUFault(newWorker(std)), newCerts(std))
+	group(root, "To run a cluster:", newCoordinator(std), endOnGPUFault(newWorker(std)), newRouter(std), newCerts(std))
 	return root
 }
 

@@ -89,6 +89,7 @@ const policy = `
 	worker/publish, worker/rollout, worker/replica, sweep < worker
 	worker/publish < serve/finetuning
 	worker/inference, worker/replica, serve/finetuning < serve
+	serve < serve/router
 	worker, worker/forecast < advise
 
 	# Path of control. It moves names and numbers, never tensors: nothing of the
@@ -129,7 +130,7 @@ const policy = `
 	worker/trainer, device/cpu < bench
 
 	# Binaries and tools see everything; nothing sees them.
-	advise, bench, sim, registry/card, registry/files, worker, worker/forecast, serve, data/check, data/review, data/version, eval/panel, coordinator, client, fleet, web, report, device/cpu, device/cuda, device/opaque, k8s/operator, k8s/access/accesstest < cmd, examples, scripts
+	advise, bench, sim, registry/card, registry/files, worker, worker/forecast, serve/router, data/check, data/review, data/version, eval/panel, coordinator, client, fleet, web, report, device/cpu, device/cuda, device/opaque, k8s/operator, k8s/access/accesstest < cmd, examples, scripts
 `
 
 func TestImportsFollowPolicy(t *testing.T) {
