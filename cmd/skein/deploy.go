@@ -37,8 +37,9 @@ func newDeploy(std streams) *cobra.Command {
 		Use:   "deploy MODEL",
 		Short: "Serve a model from replicas on a cluster's workers",
 		Long: `Make a service, or change the one of that name, and wait until its replicas answer.
-MODEL is NAME=PATH, or a PATH alone: a Hugging Face folder, a GGUF file, an adapter or
-a name of the hub. Nothing is copied: PATH must lead to the same files on every worker.
+MODEL is a model of the cluster's registry, whose versions the replicas then follow, or
+NAME=PATH, or a PATH alone: a Hugging Face folder, a GGUF file, an adapter or a name of
+the hub. Nothing is copied: PATH must lead to the same files on every worker.
 
 Each replica has a worker to itself, which it takes from jobs of lower priority, unless
 --shared puts it beside training. Replicas of a lost worker are placed again. Other
