@@ -369,9 +369,9 @@ func TestAHigherGenerationIsHeldForItsAssignment(t *testing.T) {
 }
 
 // TestStrangersDoNoHarm talks nonsense to a listener, some of it for ever, while
-// workers connect through it.
+// workers connect through it. It counts the goroutines of the process, so it runs alone.
 func TestStrangersDoNoHarm(t *testing.T) {
-	t.Parallel()
+	before := runtime.NumGoroutine()
 	workers := newWorkers(t, ringOptions{worldSize: 2, workers: 2, elem: 4, chunk: 2000, elems: []int64{300}, seed: 1})
 	addr := workers[1].listener.Addr()
 	h := hello{Key: Key{Job: "another", Generation: 9}, FromName: "x"}
@@ -391,7 +391,7 @@ func TestStrangersDoNoHarm(t *testing.T) {
 		_, err := w.link.Exchange(t.Context(), "hello", []byte{1})
 		return err
 	})
-	if n := runtime.NumGoroutine(); n > 4*pendingMax {
+	if n := runtime.NumGoroutine() - before; n > 4*pendingMax {
 		t.Errorf("%d goroutines", n)
 	}
 	_ = open[0].SetReadDeadline(time.Now().Add(time.Minute))

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skein-ml/skein/jobspec"
 	"github.com/skein-ml/skein/worker/admit"
 	"github.com/skein-ml/skein/worker/trainer"
 )
@@ -14,7 +15,7 @@ func TestAdaptersThatFailAtOnceAreTriedOnce(t *testing.T) {
 	for range 100 {
 		var left []*localRun
 		for range 257 {
-			left = append(left, &localRun{run: run{ResolvedJob: &admit.ResolvedJob{}}, name: "one"}) // no trainer can be made of it
+			left = append(left, &localRun{run: run{ResolvedJob: &admit.ResolvedJob{Spec: new(jobspec.Resolved)}}, name: "one"}) // no trainer can be made of it
 		}
 		_, errs := trainOver(t.Context(), &trainer.Base{}, left, 256)
 		err := new(together).failure(left, errs)

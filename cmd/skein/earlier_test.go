@@ -10,6 +10,7 @@ import (
 
 // A job keeps the revision of the kernels with which it was begun. Workers offer it, and nobody gets it by the name.
 func TestEarlierRevisionsOfKernelsAreOpenedByTheirClassAlone(t *testing.T) {
+	t.Setenv(cpu.PathVariable, "") // it narrows what auto offers
 	for _, p := range cpu.EarlierPaths() {
 		if !p.Available {
 			t.Logf("SKIPPED: %s: this machine lacks %s", p.Class, p.Why)

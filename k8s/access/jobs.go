@@ -54,6 +54,9 @@ func (j *Job) Suspension() string {
 // Manifest is the FineTuneJob of a job file's job, in JSON. It has the keys that do not already follow
 // from others, and so reads as if a person had written it.
 func Manifest(job *jobspec.Job, cluster string) ([]byte, error) {
+	if job.Sweep != nil {
+		return nil, &ChoiceError{"sweep: a FineTuneJob is one job; submit a sweep to the coordinators, with --coordinator"}
+	}
 	if len(job.Data.Validation.Paths) > 1 {
 		return nil, &ChoiceError{"data.validation: in Kubernetes it is one path, one glob or a share, not a list; give a glob that finds all the files"}
 	}

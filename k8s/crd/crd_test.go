@@ -101,6 +101,16 @@ func with(path string) []string {
 		return []string{"cluster.worldSize=1024"}
 	case "train.stopEarly.patience", "train.stopEarly.leastGain":
 		return []string{"data.validation=5%", "train.stopEarly.metric=loss"}
+	case "train.gradientGroup":
+		return []string{"cluster.worldSize=1", "cluster.workers.max=1", "train.globalBatch=1048576"}
+	case "train.loss.beta", "train.loss.gamma":
+		return []string{"train.loss.kind=simpo"}
+	case "train.loss.smoothing":
+		return []string{"train.loss.kind=cdpo"}
+	case "train.loss.goodWeight", "train.loss.badWeight":
+		return []string{"train.loss.kind=kto"}
+	case "train.loss.group", "train.loss.maxNewTokens", "train.loss.redraws", "train.loss.reward.timeout":
+		return []string{"train.loss.kind=grpo", "train.loss.reward.rules=exact", "data.sequenceLength=1048576"}
 	case "cluster.workers.max":
 		return []string{"cluster.workers.min=1"}
 	}

@@ -78,7 +78,7 @@ func keySchema(k jobspec.Key) object {
 	switch k.Type {
 	case "text":
 		s["type"], s["minLength"], s["maxLength"] = "string", int64(1), int64(textMax)
-		if paths[k.Path] {
+		if paths[k.Path] || longTexts[k.Path] || strings.HasPrefix(k.Path, "data.template.") {
 			s["maxLength"] = int64(pathBytesMax)
 		}
 	case "text, list or share":
@@ -129,6 +129,9 @@ func keySchema(k jobspec.Key) object {
 const stepsOrTime = `^([1-9][0-9]*( steps?)?|[0-9]+(\.[0-9]*)? *(h|hours?|m|min|minutes?|s|sec|seconds?))$`
 
 var paths = map[string]bool{"model.base": true, "data.chatTemplate": true, "output.export": true, "checkpoint.store": true}
+
+// longTexts may be as long as paths.
+var longTexts = map[string]bool{"train.loss.reference": true, "train.loss.reward.criteria": true}
 
 // union makes a schema take a number or a text.
 func union(s object, pattern string, least int64) {

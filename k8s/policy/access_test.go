@@ -102,6 +102,12 @@ func TestAManifestIsReadAsTheJobThatItWasMadeOf(t *testing.T) {
 		jobs = append(jobs, read(t, f).Each()...) // of several adapters, each is a job of its own
 	}
 	for _, job := range jobs {
+		if job.Sweep != nil {
+			if _, err := manifest(job, "lab"); err == nil || !strings.HasPrefix(err.Error(), "sweep: ") {
+				t.Errorf("%s has a sweep: %v", job.Name, err)
+			}
+			continue
+		}
 		j, err := manifest(job, "lab")
 		if err != nil {
 			t.Errorf("%s: %v", job.Name, err)

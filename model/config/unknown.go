@@ -79,6 +79,8 @@ func unknownFamily(name string) error {
 	return fmt.Errorf("%w: model_type %q is not one that can be trained here; choose a model of %s", ErrUnsupported, name, supportedTypes())
 }
 
+// supportedTypes names the best-known families; all would not fit into a line.
 func supportedTypes() string {
-	return strings.Join(slices.Sorted(slices.Values(append(Supported(), SupportedMultimodal()...))), ", ")
+	known := []string{"llama", "qwen3", "qwen3_5", "gemma4", "gpt_oss", "mistral"}
+	return fmt.Sprintf("%s, or the %d others in docs/MODELS.md", strings.Join(known, ", "), len(families)+len(composites)-len(known))
 }

@@ -476,35 +476,35 @@ spec:
                       answer:
                         description: 'the assistant''s answer, such as ''{"label":
                           "{{stars}}"}''; JSON stays valid whatever the cells hold'
-                        maxLength: 256
+                        maxLength: 4096
                         minLength: 1
                         type: string
                       completion:
                         description: its completion
-                        maxLength: 256
+                        maxLength: 4096
                         minLength: 1
                         type: string
                       prompt:
                         description: a prompt made of text and columns, without a
                           chat template
-                        maxLength: 256
+                        maxLength: 4096
                         minLength: 1
                         type: string
                       question:
                         description: 'the user''s message, made of text and columns,
                           such as ''Review of {{product}}: {{text}}'''
-                        maxLength: 256
+                        maxLength: 4096
                         minLength: 1
                         type: string
                       system:
                         description: system message of chats that have none; exported
                           with the model, like all of data.template
-                        maxLength: 256
+                        maxLength: 4096
                         minLength: 1
                         type: string
                       text:
                         description: plain text made of text and columns
-                        maxLength: 256
+                        maxLength: 4096
                         minLength: 1
                         type: string
                     type: object
@@ -792,6 +792,8 @@ spec:
                       is one matmul, which is faster; it divides microBatch, and affects
                       the result there; default: 1'
                     format: int64
+                    maximum: 1048576
+                    minimum: 0
                     type: integer
                   labelSmoothing:
                     description: label smoothing, such as 0.1; reported losses are
@@ -805,29 +807,49 @@ spec:
                       badWeight:
                         description: 'of kto: the weight of bad answers; default:
                           1'
+                        maximum: 1000
+                        minimum: 0
                         type: number
                       beta:
                         description: 'of losses on preferences: larger keeps the model
                           nearer to where it began; default: 0.1, and 2 for simpo'
+                        exclusiveMinimum: true
+                        maximum: 100
+                        minimum: 0
                         type: number
                       gamma:
                         description: 'of simpo: the margin that is asked for; default:
                           1'
+                        maximum: 100
+                        minimum: 0
                         type: number
                       goodWeight:
                         description: 'of kto: the weight of good answers; default:
                           1'
+                        maximum: 1000
+                        minimum: 0
                         type: number
                       group:
                         description: 'of grpo and distill: answers that are sampled
                           for each prompt; train.globalBatch counts answers; default:
                           8, and 1 for distill'
                         format: int64
+                        maximum: 256
+                        minimum: 0
                         type: integer
                       kind:
                         description: 'on pairs: dpo, cdpo, ipo, orpo, simpo; on rated
                           answers: kto; on rewards: grpo; from a teacher: distill;
                           see docs/PREFERENCES.md; default: cross-entropy on examples'
+                        enum:
+                        - dpo
+                        - cdpo
+                        - ipo
+                        - orpo
+                        - simpo
+                        - kto
+                        - grpo
+                        - distill
                         maxLength: 256
                         minLength: 1
                         type: string
@@ -840,6 +862,8 @@ spec:
                           default: 256, or half of data.sequenceLength if that is
                           less'
                         format: int64
+                        maximum: 1048575
+                        minimum: 0
                         type: integer
                       normalize:
                         description: 'of grpo: divide the loss by the step''s answer
@@ -853,12 +877,14 @@ spec:
                         description: 'of grpo: how often a group whose rewards are
                           all alike is sampled again; default: 1'
                         format: int64
+                        maximum: 8
+                        minimum: 0
                         type: integer
                       reference:
                         description: 'of dpo, cdpo, ipo and kto: the model to stay
                           near, given like model.base; default: the model as the job
                           begins'
-                        maxLength: 256
+                        maxLength: 4096
                         minLength: 1
                         type: string
                       reward:
@@ -866,7 +892,7 @@ spec:
                           criteria:
                             description: 'what the judge looks for; default: that
                               the answer is right and does what was asked'
-                            maxLength: 256
+                            maxLength: 4096
                             minLength: 1
                             type: string
                           judge:
@@ -896,6 +922,8 @@ spec:
                             description: 'seconds that url or judge may take for a
                               request, with its retries; default: 120'
                             format: int64
+                            maximum: 3600
+                            minimum: 0
                             type: integer
                           url:
                             description: a program to which each prompt is posted
@@ -911,6 +939,9 @@ spec:
                       smoothing:
                         description: 'of cdpo: the share of pairs that may be ranked
                           wrongly; default: 0.1'
+                        exclusiveMaximum: true
+                        maximum: 0.5
+                        minimum: 0
                         type: number
                       teacher:
                         properties:
