@@ -53,6 +53,18 @@ func TestHybridsAreReadAndWrittenBack(t *testing.T) {
 	}
 }
 
+func TestLFM3HasItsOwnOrderOfLayers(t *testing.T) {
+	c, _, err := Parse([]byte(`{"model_type": "lfm3", "vocab_size": 64, "hidden_size": 32, "intermediate_size": 48, "num_hidden_layers": 7, "num_attention_heads": 4}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, kind := range "ccgclcg" { // convolution, global, local
+		if (c.MixerAt(i) == ShortConv) != (kind == 'c') || (c.WindowAt(i) == 256) != (kind == 'l') {
+			t.Errorf("layer %d has the mixer %q and a window of %d, want %c", i, c.MixerAt(i), c.WindowAt(i), kind)
+		}
+	}
+}
+
 func TestAHybridThatCannotBeComputedIsRefusedByItsKey(t *testing.T) {
 	for _, x := range [][4]string{
 		{qwen35Small, `"attn_output_gate": true`, `"attn_output_gate": false`, "attn_output_gate is false; only true"},
