@@ -78,7 +78,8 @@ func (s models) AddVersion(ctx context.Context, r *skeinv1.AddVersionRequest) (*
 // Evaluate implements skeinv1.ModelsServer.
 func (s models) Evaluate(ctx context.Context, r *skeinv1.EvaluateRequest) (*skeinv1.EvaluateResponse, error) {
 	d := &fsm.Evaluate{Model: r.GetModel(), Version: int(r.GetVersion())}
-	if err := cmp.Or(json.Unmarshal(r.GetEvaluation(), &d.Evaluation), d.Evaluation.Validate()); err != nil {
+	unread := json.Unmarshal(r.GetEvaluation(), &d.Evaluation)
+	if err := cmp.Or(unread, d.Evaluation.Validate()); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	m, err := s.find(ctx, d.Model, r.GetVersion())

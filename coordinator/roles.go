@@ -46,7 +46,7 @@ var mayCall = map[string][]pki.Role{
 	skeinv1.Models_GetModel_FullMethodName:      users,
 	skeinv1.Models_ListModels_FullMethodName:    users,
 
-	skeinv1.Services_Deploy_FullMethodName:         {pki.Client, pki.Admin},
+	skeinv1.Services_Deploy_FullMethodName:         users,
 	skeinv1.Services_ScaleService_FullMethodName:   users,
 	skeinv1.Services_RemoveService_FullMethodName:  users,
 	skeinv1.Services_GetService_FullMethodName:     routers,

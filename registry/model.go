@@ -65,6 +65,7 @@ type File struct {
 type Training struct {
 	Job       string `json:"job"`
 	Store     string `json:"store"`
+	Folder    string `json:"folder,omitempty"` // from which the job's relative paths start
 	Program   string `json:"program"`
 	Model     string `json:"model"` // name of the base model
 	ModelHash string `json:"modelHash"`
@@ -94,6 +95,14 @@ type Change struct {
 	Why     string    `json:"why,omitempty"`
 	Gate    string    `json:"gate,omitempty"`   // what the gate said
 	Anyway  bool      `json:"anyway,omitempty"` // the gate had refused
+}
+
+// Gated is what the gate said, and whether that was overruled.
+func (c Change) Gated() string {
+	if c.Anyway {
+		return "against the gate: " + c.Gate
+	}
+	return c.Gate
 }
 
 // Version finds a version; nil if there is no such one.
@@ -187,7 +196,7 @@ func (v *Version) Validate() error {
 		if len(t.Spec) > specBytesMax {
 			return fmt.Errorf("the job has %d bytes; at most %d are kept", len(t.Spec), specBytesMax)
 		}
-		texts = append(texts, t.Job, t.Store, t.Program, t.Model, t.ModelHash, t.DataHash, t.Weights, t.Chain)
+		texts = append(texts, t.Job, t.Store, t.Folder, t.Program, t.Model, t.ModelHash, t.DataHash, t.Weights, t.Chain)
 	}
 	for _, e := range v.Evaluations {
 		if err := e.Validate(); err != nil {

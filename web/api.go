@@ -70,21 +70,29 @@ func (a api) act(w http.ResponseWriter, r *http.Request) {
 	var asked struct {
 		Workers int32 `json:"workers"`
 	}
-	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
-		fail(w, http.StatusUnsupportedMediaType, "a request is JSON: Content-Type: application/json")
-		return
-	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, bodyMax))
-	if err == nil {
-		err = json.Unmarshal(body, &asked)
-	}
-	if err != nil {
-		fail(w, http.StatusBadRequest, "the request cannot be read: "+err.Error())
+	if !readRequest(w, r, &asked) {
 		return
 	}
 	a.answer(w, r, func(ctx context.Context) (any, error) {
 		return struct{}{}, a.Source.Act(ctx, r.PathValue("id"), r.PathValue("action"), asked.Workers, a.Who(r))
 	})
+}
+
+// readRequest reads the JSON of a request, or refuses it.
+func readRequest(w http.ResponseWriter, r *http.Request, asked any) bool {
+	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
+		fail(w, http.StatusUnsupportedMediaType, "a request is JSON: Content-Type: application/json")
+		return false
+	}
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, bodyMax))
+	if err == nil {
+		err = json.Unmarshal(body, asked)
+	}
+	if err != nil {
+		fail(w, http.StatusBadRequest, "the request cannot be read: "+err.Error())
+		return false
+	}
+	return true
 }
 
 // answer sends what get returns. A browser that has the same answer already is told so.

@@ -56,6 +56,9 @@ func New(c Config) http.Handler {
 	mux.HandleFunc("GET /api/jobs/{id}", a.job)
 	mux.HandleFunc("GET /api/jobs/{id}/lines", a.lines)
 	mux.HandleFunc("GET /api/sweeps/{id}", a.sweep(&reports{}))
+	mux.HandleFunc("GET /api/models", a.models)
+	mux.HandleFunc("GET /api/models/{name}", a.model)
+	mux.HandleFunc("POST /api/models/{name}/{action}", a.actOnModel)
 	mux.HandleFunc("POST /api/jobs/{id}/{action}", a.act)
 	return served(c.Host, "index.html", mux)
 }

@@ -41,6 +41,7 @@ var notHere = []string{
 	"skein page",   // it runs until Ctrl-C: TestTheAddressThatIsPrintedOpensThePage
 	"judge-page",   // the same: TestAKilledJudgesPageLosesNoVerdict
 	"--kube",       // TestEveryExampleThatNamesKubernetesDoesWhatItSays
+	"--mlflow",     // it needs a server: TestOnlyVersionsThatTheServerLacksAreMade
 }
 
 // placed puts the cluster and the job of a test into an example.
@@ -137,6 +138,9 @@ func TestEveryExampleOfTheHelpDoesWhatItSays(t *testing.T) {
 		if !strings.HasPrefix(line, "skein cancel") {
 			run(j, id, line)
 		}
+	}
+	for _, line := range examplesOf("models add", "models eval", "promote", "rollback", "models", "models show", "verify", "models key", "models card", "models check", "models remove") {
+		run(j, id, line)
 	}
 	for i, line := range examplesOf("cancel") {
 		run(j, r.submit("train.steps=100000", "output.export=./never-"+string(rune('a'+i))), line)

@@ -86,7 +86,8 @@ type evalConfig struct {
 	Save           string   // a CSV file for the answers with their scores
 	Tasks          []string // files of lm-eval's tasks
 
-	Mistakes func(inference.Mistakes) // is told the wrong answers; nil: nobody reviews them
+	Mistakes func(inference.Mistakes)         // is told the wrong answers; nil: nobody reviews them
+	Answered func(inference.Question, string) // is told every answer; nil: nobody is
 }
 
 // generateConfig is skein generate.

@@ -284,7 +284,7 @@ func (l localEngine) Eval(ctx context.Context, c evalConfig, emit func(console.E
 	return inference.Eval(ctx, env, inference.EvalConfig{
 		Model: c.Model, Base: c.Base, Data: c.Data, Rows: c.Rows, SequenceLength: c.SequenceLength, Precision: dtype(c.Precision),
 		ExactMatch: c.ExactMatch, Metrics: c.Metrics, Answers: c.Answers, Show: c.Show, MaxNewTokens: c.MaxNewTokens, Limit: c.Limit,
-		By: c.By, Save: c.Save, Tasks: c.Tasks, Mistakes: c.Mistakes,
+		By: c.By, Save: c.Save, Tasks: c.Tasks, Mistakes: c.Mistakes, Answered: c.Answered,
 	})
 }
 

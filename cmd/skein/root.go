@@ -90,7 +90,7 @@ Exit status:
 		newCheckpoints(std), newReport(std), newSweep(std),
 		newImport(std), newImportRecipe(std), newMerge(std, eng), newAdapters(std), newData(std, eng), newDoctor(std), newBench(std), newVersion(std), newMan(std))
 	group(root, "On a cluster, from any machine:", newSubmit(std), newJobs(std), newDescribe(std), newLogs(std), newWatch(std), newPage(std), newWait(std),
-		newScale(std), newPause(std), newResume(std), newCancel(std), newDeploy(std), newNodes(std), newPortForward(std))
+		newScale(std), newPause(std), newResume(std), newCancel(std), newModels(std, eng), newPromote(std), newRollback(std), newVerify(std), newDeploy(std), newNodes(std), newPortForward(std))
 	group(root, "To run a cluster:", newCoordinator(std), endOnGPUFault(newWorker(std)), newRouter(std), newCerts(std))
 	return root
 }

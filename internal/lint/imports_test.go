@@ -66,7 +66,7 @@ const policy = `
 	# The registry holds names, hashes and scores. Its clients read the files, and write cards.
 	eval/compare < registry
 	registry, jobspec < registry/card
-	registry, jobspec, checkpoint < registry/files
+	registry < registry/folder
 
 	# The ring sees bytes and a type; checkpoints see ranges and names.
 	shard < allreduce, checkpoint
@@ -130,7 +130,7 @@ const policy = `
 	worker/trainer, device/cpu < bench
 
 	# Binaries and tools see everything; nothing sees them.
-	advise, bench, sim, registry/card, registry/files, worker, worker/forecast, serve/router, data/check, data/review, data/version, eval/panel, coordinator, client, fleet, web, report, device/cpu, device/cuda, device/opaque, k8s/operator, k8s/access/accesstest < cmd, examples, scripts
+	advise, bench, sim, registry/card, registry/folder, worker, worker/forecast, serve/router, data/check, data/review, data/version, eval/panel, coordinator, client, fleet, web, report, device/cpu, device/cuda, device/opaque, k8s/operator, k8s/access/accesstest < cmd, examples, scripts
 `
 
 func TestImportsFollowPolicy(t *testing.T) {

@@ -31,6 +31,11 @@ func Fetch(ctx context.Context, env Env, job *jobspec.Job) (*jobspec.Job, error)
 	return fetch(ctx, env, job, func() map[string]string { return begunRevisions(env.FS, job) })
 }
 
+// FetchRevisions is Fetch for a job whose names on a hub have stood for these commits.
+func FetchRevisions(ctx context.Context, env Env, job *jobspec.Job, revisions map[string]string) (*jobspec.Job, error) {
+	return fetch(ctx, env, job, func() map[string]string { return revisions })
+}
+
 // namedData tells whether a job names data of a hub.
 func namedData(job *jobspec.Job) bool {
 	return slices.ContainsFunc(slices.Concat(job.Data.Train, job.Data.Validation.Paths, job.Data.Replay.From), hub.Named)

@@ -41,7 +41,8 @@ type EvalConfig struct {
 	Save           string   // a CSV file for the answers with their scores; "": none
 	Tasks          []string // files of lm-eval's tasks, which then say what is asked; Answers 0 asks all
 
-	Mistakes func(Mistakes) // is told the wrong answers; nil: nobody reviews them
+	Mistakes func(Mistakes)                  // is told the wrong answers; nil: nobody reviews them
+	Answered func(q Question, answer string) // is told every answer, in the order of the data; nil: nobody is
 }
 
 // evalRows is how many sequences one forward takes outside a job: enough to keep
@@ -234,6 +235,9 @@ func (x *evaluation) answer(ctx context.Context, metrics []metric.Metric, items 
 	table := [][]string{{"question", "answer", data.ReferenceColumn, "part"}}
 	for i, q := range qs {
 		wanted = append(wanted, []string{q.Want})
+		if x.Answered != nil {
+			x.Answered(q, x.evaluation.Answers[i])
+		}
 		table = append(table, []string{q.Text, x.evaluation.Answers[i], q.Want, of[i].part})
 	}
 	var events []console.Event

@@ -16,6 +16,7 @@ import (
 
 // Origin is the job that made a model, as its store records it.
 type Origin struct {
+	Store   string
 	Lineage checkpoint.Lineage
 	Spec    *jobspec.Resolved
 	Job     *jobspec.Job // with the folder from which its paths start
@@ -31,7 +32,7 @@ func OriginIn(fsys vfs.FS, store string) (*Origin, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Origin{Lineage: l, Spec: spec, Job: spec.Job.In(folderOf(store, spec.Job.Checkpoint.Store))}, nil
+	return &Origin{Store: store, Lineage: l, Spec: spec, Job: spec.Job.In(folderOf(store, spec.Job.Checkpoint.Store))}, nil
 }
 
 // FindOrigin finds the job whose result is in a model's folder; nil if no lineage beside the model or in the working folder tells.
@@ -60,6 +61,11 @@ func originOf(fsys vfs.FS, model string, w weights.Model) (found *Origin) {
 		}
 	}
 	return found
+}
+
+// Made tells whether a model has the exported weights, by a sample of them. It is true if their checkpoint is gone.
+func (o *Origin) Made(fsys vfs.FS, w weights.Model) bool {
+	return !replaced(fsys, o.Store, o.Lineage, &o.Job.Output, w)
 }
 
 // ExportedStep is the step whose weights the job has exported.

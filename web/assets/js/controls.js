@@ -10,14 +10,14 @@ import { over } from './jobs.js';
  * @param {HTMLInputElement|null} [field]
  * @returns {Promise<string|null>}
  */
-function confirm(question, yes, field = null) {
+export function confirm(question, yes, field = null) {
   const dialog = /** @type {HTMLDialogElement} */ (byId('ask'));
   return new Promise((resolve) => {
     const answer = (/** @type {string|null} */ v) => { dialog.close(); resolve(v); };
     const go = el('button', { type: 'button', class: 'strong', onclick: () => answer(field?.value ?? 'yes') }, yes);
     dialog.replaceChildren(el('p', {}, question), field ?? '', el('div', { class: 'buttons' }, el('button', { type: 'button', onclick: () => answer(null) }, 'Back'), go));
     dialog.oncancel = () => resolve(null);
-    field?.addEventListener('keydown', (e) => { if (e.key === 'Enter') go.click(); });
+    field?.addEventListener('keydown', (e) => { if (e.key === 'Enter') { e.preventDefault(); go.click(); } });
     dialog.showModal();
     (field ?? go).focus();
   });

@@ -4,9 +4,10 @@ import { forPage, themed } from './theme.js';
 import * as api from './api.js';
 import { JobView } from './job.js';
 import { JobsView } from './jobs.js';
+import { ModelsView, ModelView } from './models.js';
 import { SweepView } from './sweep.js';
 
-/** @typedef {JobsView|JobView|SweepView} View */
+/** @typedef {JobsView|JobView|SweepView|ModelsView|ModelView} View */
 
 const main = byId('main');
 const fault = byId('fault');
@@ -38,10 +39,11 @@ function decoded(part) {
 function route() {
   const [, id, other] = (location.hash.match(/^#\/jobs\/([^/]+)(?:\/with\/([^/]+))?$/) ?? []).map(decoded);
   const [, sweep] = (location.hash.match(/^#\/sweeps\/([^/]+)$/) ?? []).map(decoded);
+  const [models, model] = (location.hash.match(/^#\/models(?:\/([^/]+))?$/) ?? []).map(decoded);
   view?.close();
-  view = id ? new JobView(id, other || null) : sweep ? new SweepView(sweep) : new JobsView();
+  view = id ? new JobView(id, other || null) : sweep ? new SweepView(sweep) : model ? new ModelView(model) : models ? new ModelsView() : new JobsView();
   main.replaceChildren(view.node);
-  byId('trail').replaceChildren(...((id || sweep) && !only ? [el('a', { href: '#/' }, 'Jobs')] : []));
+  byId('trail').replaceChildren(...((id || sweep || models) && !only ? [el('a', { href: '#/' }, 'Jobs')] : []));
   scrollTo(0, 0);
   load();
 }
@@ -96,6 +98,7 @@ function cluster(o) {
   const plural = (/** @type {number} */ k, /** @type {string} */ what) => k + ' ' + what + (k === 1 ? '' : 's');
   const lost = n?.workers.filter((w) => w.state === 'lost').length ?? 0;
   say(byId('cluster'), n ? plural(n.workers.length, 'worker') + (lost ? `, ${lost} lost` : '') + ' · leader ' + (n.coordinators.find((c) => c.leader)?.id ?? '–') : '');
+  byId('models').hidden = !n;
   byId('cluster').title = 'Skein ' + o.build;
 }
 

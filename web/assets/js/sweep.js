@@ -17,7 +17,7 @@ const signed = (/** @type {number} */ v, digits = 4) => (v < 0 ? '−' : '+') + 
  * @param {number} at
  * @param {number} high
  */
-function stretch(low, at, high) {
+export function stretch(low, at, high) {
   const place = (/** @type {number} */ x) => 100 * Math.min(1, Math.max(0, x)) + '%';
   const [bar, dot] = [el('i'), el('b')];
   [bar.style.left, bar.style.right, dot.style.left] = [place(low), place(1 - high), place(at)];
