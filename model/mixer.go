@@ -41,10 +41,10 @@ func (m *Model) mixerSpecs(l config.Layer, x *layerActs) (list []tensorSpec) {
 
 // mixerNeed is the size of the workspace that a layer's mixer needs.
 func (m *Model) mixerNeed(l config.Layer, sh device.Shape) int64 {
-	switch {
-	case l.Mixer == config.Attention:
+	if l.Mixer == config.Attention {
 		return m.attentionNeed(l, sh)
-	case l.Mixer == config.NoMixer:
+	}
+	if l.Mixer == config.NoMixer {
 		return 0
 	}
 	if sh.Mixer = m.mixerShape(l); m.opt.ForwardOnly {

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/skein-ml/skein/internal/console"
@@ -47,7 +48,7 @@ func newDeltaView(d *delta.Report) *deltaView {
 	for _, t := range []struct {
 		title string
 		parts []delta.Part
-	}{{"Layer", d.Layers}, {"Module", append(d.Modules[:len(d.Modules):len(d.Modules)], d.All)}} {
+	}{{"Layer", d.Layers}, {"Module", append(slices.Clip(d.Modules), d.All)}} {
 		table, most := deltaTable{Title: t.title}, 1e-30
 		for _, p := range t.parts {
 			most = max(most, p.Change)

@@ -136,14 +136,16 @@ func TestBayesBeatsRandomSearchOnKnownFunctions(t *testing.T) {
 		regret func(x []float64) float64 // above the minimum
 	}{
 		{"Branin", []jobspec.SweepKey{{Min: -5, Max: 10}, {Max: 15}}, func(x []float64) float64 {
-			return math.Pow(x[1]-5.1/(4*math.Pi*math.Pi)*x[0]*x[0]+5/math.Pi*x[0]-6, 2) + 10*(1-1/(8*math.Pi))*math.Cos(x[0]) + 10 - 0.397887
+			valley := x[1] - 5.1/(4*math.Pi*math.Pi)*x[0]*x[0] + 5/math.Pi*x[0] - 6
+			return valley*valley + 10*(1-1/(8*math.Pi))*math.Cos(x[0]) + 10 - 0.397887
 		}},
 		{"Hartmann 3", []jobspec.SweepKey{unit, unit, unit}, func(x []float64) float64 {
 			y := 3.86278
 			for i, alpha := range []float64{1, 1.2, 3, 3.2} {
 				var e float64
 				for j := range 3 {
-					e += hartmannA[i][j] * math.Pow(x[j]-hartmannP[i][j], 2)
+					d := x[j] - hartmannP[i][j]
+					e += hartmannA[i][j] * (d * d)
 				}
 				y -= alpha * math.Exp(-e)
 			}

@@ -271,7 +271,7 @@ func (s *sweeper) trainDue(ctx context.Context) error {
 			}
 			continue
 		}
-		defer r.ResolvedJob.Close() // the first, which has opened the base, last
+		defer r.ResolvedJob.Close() //nolint:errcheck // its files were only read. The first, which has opened the base, is closed last
 		r.until = s.spec.Until(s.log.State.Trials[numbers[i]-1].Rung)
 		runs, admitted = append(runs, r), append(admitted, numbers[i])
 	}

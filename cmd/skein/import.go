@@ -43,10 +43,10 @@ func newImport(std streams) *cobra.Command {
 		Short: "Turn a GGUF file into a Hugging Face folder",
 		Long: `Convert a GGUF file to a Hugging Face folder with weights, config, tokenizer and chat
 template, or change the type of such a folder. An adapter is merged into its base.
+MODEL may be a name on the hub, such as HuggingFaceTB/SmolLM2-135M-Instruct.
 F32, F16, BF16, Q2_K to Q8_0 and IQ4 are read. DIR must not exist, and is written
 atomically.`,
 		Example: `  skein import SmolLM2-135M-Instruct.Q4_1.gguf ./SmolLM2-135M-Instruct
-  skein import HuggingFaceTB/SmolLM2-135M-Instruct ./SmolLM2-135M-Instruct    # from the hub
   skein import model.gguf ./model-fp32 --dtype fp32`,
 		Args: args("MODEL", "DIR"),
 		RunE: func(c *cobra.Command, args []string) error {

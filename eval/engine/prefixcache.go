@@ -2,6 +2,7 @@ package engine
 
 import (
 	"container/list"
+	"slices"
 
 	"github.com/skein-ml/skein/device"
 	"github.com/skein-ml/skein/model"
@@ -92,8 +93,7 @@ func (p *prefixCache) insert(s *Sequence, tokens int) {
 
 // leave ends a sequence's use of its path.
 func (p *prefixCache) leave(s *Sequence) {
-	for i := len(s.path) - 1; i >= 0; i-- {
-		n := s.path[i]
+	for _, n := range slices.Backward(s.path) {
 		if n.users--; n.users == 0 {
 			n.idle = p.idle.PushBack(n)
 		}

@@ -67,6 +67,12 @@ var lfmHybrid = hybrid{
 	mixer: ShortConv, layerTypes: []string{"conv"}, attention: "full_attention", taps: "conv_L_cache", convBias: "conv_bias", bias: "conv_bias",
 	modules: modules{Query: "conv.in_proj", Output: "conv.out_proj", Conv: "conv.conv"},
 	renamed: map[string]string{"block_ff_dim": "intermediate_size", "tie_embedding": "tie_word_embeddings"},
+}
+
+var lfm3Hybrid = hybrid{
+	mixer: ShortConv, layerTypes: []string{"conv"}, attention: "full_attention", taps: "conv_L_cache", convBias: "conv_bias", bias: "conv_bias",
+	modules: lfmHybrid.modules,
+	renamed: map[string]string{"rms_norm_eps": "norm_eps"},
 	only:    map[string]string{"use_sandwich_norm": "true", "use_attention_gate": "true"},
 }
 
@@ -87,7 +93,7 @@ var lfm2 = family{
 }
 
 var lfm3 = family{
-	architecture: "Lfm3ForCausalLM", hybrid: lfmHybrid, windows: typedWindows, ropes: true, keys: []key{attentionBias},
+	architecture: "Lfm3ForCausalLM", hybrid: lfm3Hybrid, windows: typedWindows, ropes: true, keys: []key{attentionBias},
 	features:   gated.with(func(f *Features) { f.QKNorm, f.OutputGate = EachHead, HeadGate }),
 	names:      lfmNames.renamed(modules{Gate: "self_attn.gate_proj", AttentionNormAfter: "post_operator_norm", MLPNormAfter: "post_ffn_norm"}),
 	keyAliases: map[string]string{"rms_norm_eps": "norm_eps"},

@@ -112,7 +112,7 @@ func (f *File) readGranite(m *metadata, c *config.Config) {
 	c.AttentionMultiplier, c.EmbeddingMultiplier = m.factor("attention.scale"), m.factor("embedding_scale")
 	c.ResidualMultiplier, c.LogitsScaling = m.factor("residual_scale"), m.factor("logit_scale")
 	// Granite 4 has the sizes of experts and state-space layers even if it has none. If it had, their tensors would be refused.
-	for _, key := range strings.Fields("expert_shared_feed_forward_length ssm.conv_kernel ssm.state_size ssm.group_count ssm.inner_size ssm.time_step_rank") {
+	for key := range strings.FieldsSeq("expert_shared_feed_forward_length ssm.conv_kernel ssm.state_size ssm.group_count ssm.inner_size ssm.time_step_rank") {
 		m.get(m.own(key))
 	}
 	if !m.boolean(m.own("rope.scaling.finetuned"), true) && f.arch.mixer == config.Attention {

@@ -176,7 +176,7 @@ MODELS = {
     "qwen3_5-moe": dict(MIXTURE, **DELTA_NET, **QWEN_EXPERTS, model_type="qwen3_5_moe_text", architectures=["Qwen3_5MoeForCausalLM"], attention_bias=True),
     "lfm2": dict(MIXTURE, model_type="lfm2", architectures=["Lfm2ForCausalLM"], num_hidden_layers=3, full_attn_idxs=[1], norm_eps=1e-3, conv_bias=True,
         block_ff_dim=25, block_ffn_dim_multiplier=1.1, block_multiple_of=7),
-    "lfm3": dict(MIXTURE, model_type="lfm3", architectures=["Lfm3ForCausalLM"], num_hidden_layers=3, norm_eps=0.1, head_dim=8, sliding_window=7, rope_theta=None,
+    "lfm3": dict(MIXTURE, model_type="lfm3", architectures=["Lfm3ForCausalLM"], num_hidden_layers=3, norm_eps=1e-3, rms_norm_eps=0.4, head_dim=8, sliding_window=7, rope_theta=None,
         layer_types=["conv", "sliding_attention", "full_attention"], rope_parameters=GEMMA4["rope_parameters"]),
     "granite4-h": dict(GRANITE_H, num_local_experts=0, num_experts_per_tok=0, time_step_limit=[0.4, 1.0], mamba_n_groups=2, mamba_proj_bias=True),
     "granite4-h-moe": dict(GRANITE_H, num_local_experts=3, num_experts_per_tok=2, intermediate_size=7),

@@ -109,7 +109,7 @@ func (s *Service) receive(r *http.Request, f *file) error {
 	}
 	for {
 		part, err := form.NextPart()
-		if err == io.EOF { // a wrapped one is a form that was cut
+		if err == io.EOF { //nolint:errorlint // a wrapped one is a form that was cut
 			break
 		}
 		if err == nil {
