@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"time"
 
@@ -62,6 +63,25 @@ func (c *Client) Services(ctx context.Context) (list []*skeinv1.Service, err err
 		return err
 	})
 	return list, err
+}
+
+// StartCanary gives a version a share of its model's conversations. It draws the canary's id if r has none.
+func (c *Client) StartCanary(ctx context.Context, r *skeinv1.StartCanaryRequest) error {
+	if r.GetId() == "" {
+		r.Id = rand.Text()
+	}
+	return c.call(ctx, func(ctx context.Context) error {
+		_, err := skeinv1.NewServicesClient(c.conn).StartCanary(ctx, r)
+		return err
+	})
+}
+
+// EndCanary returns all conversations of a model to the version in use, if the canary still runs.
+func (c *Client) EndCanary(ctx context.Context, r *skeinv1.EndCanaryRequest) error {
+	return c.call(ctx, func(ctx context.Context) error {
+		_, err := skeinv1.NewServicesClient(c.conn).EndCanary(ctx, r)
+		return err
+	})
 }
 
 // WatchEndpoints shows all services whenever one has changed, until ctx ends or the cluster refuses. It waits for a leader as

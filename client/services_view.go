@@ -18,6 +18,7 @@ type Service struct {
 	Kind     string          `json:"kind"`
 	Model    string          `json:"model,omitempty"`
 	InUse    string          `json:"inUse,omitempty"`
+	Canary   *Canary         `json:"canary,omitempty"`
 	Wanted   int             `json:"wanted"`
 	Ready    int             `json:"ready"`
 	Priority int             `json:"priority"`
@@ -26,6 +27,12 @@ type Service struct {
 	Settings json.RawMessage `json:"settings,omitempty"`
 	Replicas []Replica       `json:"replicas"`
 	Events   []ServiceEvent  `json:"events,omitempty"`
+}
+
+// Canary is a version that answers a share of a service's conversations.
+type Canary struct {
+	Version string  `json:"version"`
+	Percent float64 `json:"percent"`
 }
 
 // Replica is one server of a service.
@@ -63,6 +70,9 @@ func ViewService(s *skeinv1.Service) Service {
 		if st.GetError() != "" {
 			v.Reason = fmt.Sprintf("replica %d on %s: %s", r.GetNumber(), r.GetWorker(), st.GetError())
 		}
+	}
+	if c := s.GetCanary(); c != nil {
+		v.Canary = &Canary{c.GetVersion(), c.GetPercent()}
 	}
 	if s.GetRemoved() {
 		v.Reason = "removed; its replicas drain"

@@ -18,7 +18,7 @@ import (
 // users are the roles that look after jobs. Coordinators do so for those who use their page, see servePage.
 var users = []pki.Role{pki.Client, pki.Admin, pki.Coordinator}
 
-// routers are the roles that may see where replicas answer.
+// routers are the roles that may see where replicas answer, and end a canary.
 var routers = []pki.Role{pki.Client, pki.Admin, pki.Coordinator, pki.Router}
 
 // mayCall lists the roles that may call a method, service by service. Methods that are not listed may
@@ -52,6 +52,8 @@ var mayCall = map[string][]pki.Role{
 	skeinv1.Services_GetService_FullMethodName:     routers,
 	skeinv1.Services_ListServices_FullMethodName:   routers,
 	skeinv1.Services_WatchEndpoints_FullMethodName: routers,
+	skeinv1.Services_StartCanary_FullMethodName:    users,
+	skeinv1.Services_EndCanary_FullMethodName:      routers,
 
 	skeinv1.Workers_Session_FullMethodName:  {pki.Worker},
 	skeinv1.Workers_Prepared_FullMethodName: {pki.Worker},

@@ -36,6 +36,7 @@ type Model struct {
 	Last     int       `json:"last"`               // the highest number so far; none is used twice
 	Versions []Version `json:"versions"`           // ascending
 	History  []Change  `json:"history,omitempty"`  // oldest first
+	Canary   *Canary   `json:"canary,omitempty"`   // the newest one, which may be over
 }
 
 // Version is a folder or a GGUF file that does not change.

@@ -239,6 +239,7 @@ func (p *problem) anthropic() object {
 	kind, ok := map[int]string{
 		http.StatusUnauthorized: "authentication_error", http.StatusForbidden: "permission_error", http.StatusNotFound: "not_found_error",
 		http.StatusRequestEntityTooLarge: "request_too_large", http.StatusInternalServerError: "api_error", http.StatusServiceUnavailable: "overloaded_error",
+		http.StatusBadGateway: "api_error",
 	}[p.status]
 	if !ok {
 		kind = p.Type

@@ -106,6 +106,9 @@ func describeService(s client.Service) string {
 		place = "beside training"
 	}
 	text := fmt.Sprintf("service     %s\nreplicas    %s\npriority    %d, %s\nsettings    %s\n", s.Name, s.Summary(), s.Priority, place, s.Settings)
+	if c := s.Canary; c != nil {
+		text += fmt.Sprintf("canary      %s, %v%% of the conversations\n", c.Version, c.Percent)
+	}
 	if len(s.Replicas) > 0 {
 		text += "\n" + replicaTable(s)
 	}

@@ -22,6 +22,7 @@ type promoteConfig struct {
 	request *skeinv1.PromoteRequest
 	from    int
 	wait    time.Duration
+	canary  canaryFlags
 }
 
 func (p *promoteConfig) add(c *cobra.Command, std streams) {
@@ -51,6 +52,7 @@ that both have answered, or that cannot be compared with it. See docs/REGISTRY.m
 		Args: args("NAME@N"),
 	}
 	cfg.add(c, std)
+	cfg.canary.add(c)
 	c.Flags().BoolVar(&cfg.request.Anyway, "anyway", false, "promote although the gate refuses; the history says so")
 	return c
 }
@@ -61,7 +63,8 @@ func newRollback(std streams) *cobra.Command {
 		Use:   "rollback NAME",
 		Short: "Go back to the version that was in use before",
 		Long: `Undo the last promotion, without the gate. Replicas still have that version loaded, so it
-answers at once. Another rollback undoes the promotion before.`,
+answers at once. Another rollback undoes the promotion before. While the model has a
+canary, a rollback without --from ends that alone.`,
 		Example: `  skein rollback pronounce --why "answers in the wrong language"`,
 		Args:    args("NAME"),
 	}
@@ -77,9 +80,11 @@ func (p *promoteConfig) run(ctx context.Context, std streams, c *client.Client, 
 		return usageError{fmt.Errorf("a rollback takes no version: `skein rollback %s`, or `skein promote %s`", m.Name, m.Title(v.Number))}
 	case p.from != 0 && p.from != m.InUse:
 		return fmt.Errorf("%s is not in use, so nothing was changed; see `skein models show %s`", m.Title(p.from), m.Name)
+	case r.GetRollback() && p.from == 0 && m.RunningCanary() != nil:
+		return p.endCanary(ctx, std, c, m)
 	case r.GetRollback():
 		v = m.Version(m.RollbackTarget())
-	case v.Number == m.InUse:
+	case v.Number == m.InUse && p.canary.ID == "":
 		return std.report(p.output, registry.Change{From: v.Number, To: v.Number}, m.Title(v.Number)+"  is in use already\n")
 	default:
 		r.Version = int32(v.Number)
@@ -94,6 +99,9 @@ func (p *promoteConfig) run(ctx context.Context, std streams, c *client.Client, 
 		} else if err != nil {
 			return fmt.Errorf("%s cannot be used: %w", m.Title(v.Number), err)
 		}
+	}
+	if p.canary.ID != "" {
+		return p.startCanary(ctx, std, c, m)
 	}
 	change, revision, err := c.Promote(ctx, r)
 	if err != nil {
@@ -119,15 +127,19 @@ func (p *promoteConfig) run(ctx context.Context, std streams, c *client.Client, 
 
 // loaded waits until the ready replicas of a model's services have loaded a version, or one says that it cannot.
 func (p *promoteConfig) loaded(ctx context.Context, c *client.Client, model, title string) (failure string, err error) {
+	state := title + " is in use"
+	if p.canary.ID != "" {
+		state = title + " is a canary"
+	}
 	for deadline := time.Now().Add(p.wait); p.wait > 0; {
 		services, err := c.ServicesOf(ctx, model)
 		if err != nil {
-			return "", fmt.Errorf("%s is in use; its replicas are not known: %w", title, err)
+			return "", fmt.Errorf("%s; its replicas are not known: %w", state, err)
 		}
 		lacking := ""
 		for _, s := range services {
 			for _, r := range s.Replicas {
-				if s.InUse != title || r.State != "ready" || slices.Contains(r.Loaded, title) {
+				if s.InUse != title && (s.Canary == nil || s.Canary.Version != title) || r.State != "ready" || slices.Contains(r.Loaded, title) {
 					continue
 				}
 				if lacking = s.Name; strings.Contains(r.Error, title+" cannot be loaded") {
@@ -139,11 +151,11 @@ func (p *promoteConfig) loaded(ctx context.Context, c *client.Client, model, tit
 			break
 		}
 		if time.Now().After(deadline) {
-			return "", fmt.Errorf("%s is in use, but not loaded everywhere after %s; see `skein deploy describe %s`", title, p.wait, lacking)
+			return "", fmt.Errorf("%s, but not loaded everywhere after %s; see `skein deploy describe %s`", state, p.wait, lacking)
 		}
 		select {
 		case <-ctx.Done():
-			return "", stoppedError{"stopped waiting; " + title + " is in use", ctx.Err()}
+			return "", stoppedError{"stopped waiting; " + state, ctx.Err()}
 		case <-time.After(serviceLook):
 		}
 	}

@@ -92,5 +92,6 @@ func runRouter(ctx context.Context, std streams, cluster *clusterFlags, cfg rout
 		}
 		return c.WatchEndpoints(ctx, show)
 	}
+	cfg.EndCanary = c.EndCanary
 	return router.Run(ctx, cfg)
 }

@@ -130,6 +130,11 @@ func (h *View) Service(s *fsm.State, v *fsm.Service) *skeinv1.Service {
 	} else if v.Model == "" {
 		out.InUse = v.Name
 	}
+	if m := s.Models[v.Model]; m != nil {
+		if c := m.RunningCanary(); c != nil {
+			out.Canary = &skeinv1.Canary{Id: c.ID, Version: m.Title(c.Version), Percent: c.Percent, SlowdownMax: c.SlowdownMax}
+		}
+	}
 	for _, r := range v.Placed {
 		if !s.Is(r.Worker, r.Incarnation) {
 			continue

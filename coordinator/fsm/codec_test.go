@@ -54,7 +54,7 @@ func TestVersion1IsStillRead(t *testing.T) {
 		}
 	}
 	for kind := range kinds {
-		if !seen[kind] && !sweepKinds[kind] && !serviceKinds[kind] && !modelKinds[kind] {
+		if !seen[kind] && !sweepKinds[kind] && !serviceKinds[kind] && !modelKinds[kind] && !canaryKinds[kind] {
 			t.Errorf("no file has a %s", kind)
 		}
 	}

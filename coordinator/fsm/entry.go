@@ -187,6 +187,9 @@ var kinds = map[string]func() Decision{
 	"promote":        func() Decision { return new(Promote) },
 	"remove-version": func() Decision { return new(RemoveVersion) },
 
+	"canary":     func() Decision { return new(StartCanary) },
+	"end-canary": func() Decision { return new(EndCanary) },
+
 	"deploy":        func() Decision { return new(Deploy) },
 	"scale-service": func() Decision { return new(ScaleService) },
 	"undeploy":      func() Decision { return new(Undeploy) },

@@ -43,27 +43,32 @@ const (
 // exchange is one request on its way to a replica and back.
 type exchange struct {
 	*router
-	w      http.ResponseWriter
-	r      *http.Request
-	caller serve.Caller
-	body   []byte
-	model  string
-	hashes []uint64 // of the prompt's beginnings
-	began  time.Time
+	w         http.ResponseWriter
+	r         *http.Request
+	caller    serve.Caller
+	body      []byte
+	hashes    []uint64 // of the prompt's beginnings
+	prompt    prompt
+	generates bool
+	began     time.Time
 
-	target   *target // nil: the model is not found yet
-	lease    *lease  // the newest
-	refusal  *reply  // of the last replica that declined
-	failure  error   // of the last replica that was unreachable or lost
-	status   int     // that the client was sent; 0: none yet
-	events   int     // that the client was sent
-	reserved int     // tokens that the key was charged; -1: the request does not count
-	hasToken bool    // the client was sent one
+	target   *target   // nil: the model is not found yet
+	lease    *lease    // the newest
+	asked    time.Time // when it was acquired
+	refusal  *reply    // of the last replica that declined
+	failure  error     // of the last replica that was unreachable or lost
+	losses   int       // of replicas that had the request
+	status   int       // that the client was sent; 0: none yet
+	events   int       // that the client was sent
+	reserved int       // tokens that the key was charged; -1: the request does not count
+	hasToken bool      // the client was sent one
+	ended    bool      // the client was sent the end of a whole answer
+	broken   bool      // the answer ended with an error of its replica, or with its loss
 }
 
 // forward answers a request with a replica's answer. One that generates counts for the limits of its key.
 func (rt *router) forward(w http.ResponseWriter, r *http.Request, generates bool) (err error) {
-	x := &exchange{router: rt, w: w, r: r, caller: serve.CallerOf(r), began: time.Now(), reserved: -1}
+	x := &exchange{router: rt, w: w, r: r, caller: serve.CallerOf(r), generates: generates, began: time.Now(), reserved: -1}
 	if r.Method == http.MethodPost {
 		if err := x.read(); err != nil {
 			return err
@@ -84,24 +89,21 @@ func (x *exchange) read() (err error) {
 	if x.body, err = serve.ReadBody(x.r); err != nil {
 		return err
 	}
-	var q struct {
-		Model                                                string
-		Tools, System, Instructions, Messages, Input, Prompt json.RawMessage
-	}
-	if err := json.Unmarshal(x.body, &q); err != nil {
+	q := &x.prompt
+	if err := json.Unmarshal(x.body, q); err != nil {
 		if _, wrong := errors.AsType[*json.UnmarshalTypeError](err); wrong {
 			err = errors.New("it is a JSON object, and its model is a text")
 		}
 		return serve.Refusal(http.StatusBadRequest, "invalid_json", "the request can not be read: "+err.Error())
 	}
-	x.model, x.hashes = q.Model, prefixHashes(x.caller.Name()+" "+q.Model, slices.Concat(q.Tools, q.System, q.Instructions, q.Messages, q.Input, q.Prompt))
+	x.hashes = prefixHashes(x.caller.Name()+" "+q.Model, slices.Concat(q.Tools, q.System, q.Instructions, q.Messages, q.Input, q.Prompt))
 	return nil
 }
 
 // run tries replicas until one answers.
 func (x *exchange) run() (err error) {
 	var deadline time.Time // of waiting for a replica
-	tried, losses := map[*endpoint]bool{}, 0
+	tried := map[*endpoint]bool{}
 	for x.r.Context().Err() == nil {
 		if x.running.Err() != nil {
 			return errStopping
@@ -109,10 +111,10 @@ func (x *exchange) run() (err error) {
 		now := x.table.current()
 		var l *lease
 		if now.known {
-			if x.target, err = now.find(x.model, x.caller); err != nil {
+			if x.target, err = now.find(x.prompt.Model, x.caller); err != nil {
 				return err
 			}
-			l = x.table.acquire(x.target, x.hashes, tried)
+			l = x.table.acquire(x.steered(), x.hashes, tried)
 		}
 		if l == nil {
 			if x.refusal != nil {
@@ -135,8 +137,9 @@ func (x *exchange) run() (err error) {
 			return nil
 		}
 		if how == lost {
-			if losses, deadline = losses+1, (time.Time{}); losses == lossesMax {
-				return serve.Refusal(http.StatusBadGateway, "replica_lost", fmt.Sprintf("%s has lost its replica %d times with this request; it is not tried again", x.target.name, losses))
+			x.observe(http.StatusBadGateway)
+			if x.losses, deadline = x.losses+1, (time.Time{}); x.losses == lossesMax {
+				return serve.Refusal(http.StatusBadGateway, "replica_lost", fmt.Sprintf("%s has lost its replica %d times with this request; it is not tried again", x.target.name, x.losses))
 			}
 		}
 	}
@@ -175,7 +178,7 @@ func (x *exchange) noReplica() error {
 
 // try sends the request to one replica, and passes its answer on.
 func (x *exchange) try(l *lease) (how outcome) {
-	x.lease = l
+	x.lease, x.asked = l, time.Now()
 	service, by := x.target.service, "load"
 	if l.warm {
 		by = "prefix"
@@ -209,6 +212,7 @@ func (x *exchange) try(l *lease) (how outcome) {
 	if x.failure = failure; x.status == 0 {
 		return how
 	}
+	x.broken = true
 	x.metrics.cut.WithLabelValues(service, l.version).Inc()
 	x.caller.Describe(fmt.Sprintf("%s, cut by the loss of %v", l.version, failure))
 	x.cutOff(serve.Refusal(http.StatusBadGateway, "replica_lost", fmt.Sprintf("replica %d of %s was lost in mid-answer, and the answer is not whole: send the request again", l.number, service)))
@@ -265,6 +269,7 @@ func (x *exchange) account(err error) {
 	version := x.target.versions[0]
 	if x.lease != nil {
 		version = x.lease.version
+		x.observe(status)
 	}
 	x.metrics.requests.WithLabelValues(x.target.service, version, strconv.Itoa(status)).Inc()
 }

@@ -79,6 +79,7 @@ func (x *exchange) relayWhole(res *http.Response) (outcome, error) {
 		}
 		x.settle(res)
 	}
+	x.ended = true
 	return answered, nil
 }
 
@@ -118,7 +119,7 @@ func (x *exchange) relayStream(res *http.Response) (outcome, error) {
 		last := kind == eventEnd || kind == eventError
 		if last {
 			rest, _ := io.ReadAll(from) // the answer is over, whatever becomes of the replica
-			held = append(held, rest...)
+			held, x.ended, x.broken = append(held, rest...), kind == eventEnd, kind == eventError
 			x.settle(res)
 		}
 		if x.status == 0 {

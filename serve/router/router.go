@@ -22,8 +22,10 @@ type Config struct {
 	serve.Front
 	// Watch shows all services whenever one has changed, until ctx ends or the cluster refuses.
 	Watch func(ctx context.Context, show func([]*skeinv1.Service)) error
-	TLS   *tls.Config   // for replicas; nil: the cluster has no certificates
-	Wait  time.Duration // of a request for which there is no replica
+	// EndCanary tells the cluster that a canary is worse. It is called until it succeeds.
+	EndCanary func(context.Context, *skeinv1.EndCanaryRequest) error
+	TLS       *tls.Config   // for replicas; nil: the cluster has no certificates
+	Wait      time.Duration // of a request for which there is no replica
 
 	probes probeTimes // zero: the usual ones
 }
@@ -48,6 +50,7 @@ type router struct {
 	transport *http.Transport
 	running   context.Context // ends when answers are no longer waited for
 	started   time.Time
+	judged    chan struct{} // one token: a canary was found to be worse
 }
 
 // Run answers requests until ctx ends, and then drains. It fails if the cluster refuses before it has sent a table.
@@ -62,7 +65,7 @@ func Run(ctx context.Context, c Config) error {
 		c.probes = probeTimes{every: 2 * time.Second, timeout: 5 * time.Second, silence: 30 * time.Second}
 	}
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
-	rt := &router{Config: c, table: newTable(), running: running, started: time.Now(), transport: &http.Transport{
+	rt := &router{Config: c, table: newTable(), running: running, started: time.Now(), judged: make(chan struct{}, 1), transport: &http.Transport{
 		DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, TLSClientConfig: c.TLS, TLSHandshakeTimeout: 10 * time.Second,
 		MaxIdleConnsPerHost: serve.QueueMax, IdleConnTimeout: time.Minute, DisableCompression: true}}
 	rt.metrics = newMetrics(rt.table)
@@ -75,6 +78,7 @@ func Run(ctx context.Context, c Config) error {
 		fail()
 	})
 	work.Go(rt.probeAll)
+	work.Go(rt.reportCanaries)
 	err := c.Run(ctx, serve.Backend{Routes: rt.routes(), Metrics: rt.metrics.all, Ready: rt.table.isKnown, Stop: stop})
 	stop()
 	work.Wait()

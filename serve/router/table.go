@@ -42,6 +42,7 @@ type target struct {
 	endpoints []*endpoint // in any state
 	wanted    int         // replicas
 	why       string      // the service lacks replicas or a version; "": nobody says
+	canary    *canary     // nil: there is none, or the name is that of a version
 }
 
 // snapshot is one table of the leader. It is read only.
@@ -49,7 +50,8 @@ type snapshot struct {
 	known    bool      // false until the first one has come
 	targets  []*target // services by name, then versions
 	byName   map[string]*target
-	outdated chan struct{} // closed when the next one has come
+	canaries map[string]*canary // by id
+	outdated chan struct{}      // closed when the next one has come
 }
 
 // table has the replicas of all services, and chooses among them. It is safe for concurrent use.
@@ -80,7 +82,7 @@ func (t *table) replace(services []*skeinv1.Service) {
 	for _, e := range t.endpoints {
 		e.listed, e.loaded = false, nil
 	}
-	next := &snapshot{known: true, byName: map[string]*target{}, outdated: make(chan struct{})}
+	next := &snapshot{known: true, byName: map[string]*target{}, canaries: map[string]*canary{}, outdated: make(chan struct{})}
 	var versions []*target
 	for _, s := range services {
 		if s.GetSpec().GetKind() != skeinv1.KindModel {
@@ -89,6 +91,10 @@ func (t *table) replace(services []*skeinv1.Service) {
 		own := t.targetOf(s)
 		if s.GetRemoved() {
 			continue // its replicas stay listed while they drain
+		}
+		if c := s.GetCanary(); c != nil {
+			own.canary = cmp.Or(next.canaries[c.GetId()], t.now.canaries[c.GetId()], &canary{Canary: c, model: s.GetSpec().GetModel(), inUse: s.GetInUse()})
+			next.canaries[c.GetId()] = own.canary
 		}
 		next.targets, next.byName[own.name] = append(next.targets, own), own
 		for _, v := range s.GetVersions() {
@@ -110,7 +116,7 @@ func (t *table) replace(services []*skeinv1.Service) {
 func (t *table) targetOf(s *skeinv1.Service) *target {
 	name := s.GetSpec().GetName()
 	to := &target{name: name, service: name, versions: []string{cmp.Or(s.GetInUse(), name)}, wanted: int(s.GetSpec().GetReplicas()), why: s.GetWaiting()}
-	if held := s.GetVersions(); len(held) > 1 {
+	if held := s.GetVersions(); len(held) > 1 && held[1].GetName() != s.GetCanary().GetVersion() {
 		to.versions = append(to.versions, held[1].GetName()) // the one before answers while a promoted version loads
 	}
 	for _, r := range s.GetReplicas() {

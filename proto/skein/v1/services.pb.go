@@ -530,6 +530,7 @@ type Service struct {
 	Waiting       string                 `protobuf:"bytes,5,opt,name=waiting,proto3" json:"waiting,omitempty"`          // why it has fewer replicas than it asks for
 	Removed       bool                   `protobuf:"varint,6,opt,name=removed,proto3" json:"removed,omitempty"`         // its last replicas drain
 	Events        []*Event               `protobuf:"bytes,7,rep,name=events,proto3" json:"events,omitempty"`
+	Canary        *Canary                `protobuf:"bytes,20,opt,name=canary,proto3" json:"canary,omitempty"` // of its model, while there is one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -613,6 +614,330 @@ func (x *Service) GetEvents() []*Event {
 	return nil
 }
 
+func (x *Service) GetCanary() *Canary {
+	if x != nil {
+		return x.Canary
+	}
+	return nil
+}
+
+// Canary is a version that answers a share of a service's conversations.
+type Canary struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Version       string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"` // its name among the service's versions
+	Percent       float64                `protobuf:"fixed64,3,opt,name=percent,proto3" json:"percent,omitempty"`
+	SlowdownMax   float64                `protobuf:"fixed64,4,opt,name=slowdown_max,json=slowdownMax,proto3" json:"slowdown_max,omitempty"` // of its median answer against that of the version in use; 0: any
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Canary) Reset() {
+	*x = Canary{}
+	mi := &file_skein_v1_services_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Canary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Canary) ProtoMessage() {}
+
+func (x *Canary) ProtoReflect() protoreflect.Message {
+	mi := &file_skein_v1_services_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Canary.ProtoReflect.Descriptor instead.
+func (*Canary) Descriptor() ([]byte, []int) {
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Canary) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Canary) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *Canary) GetPercent() float64 {
+	if x != nil {
+		return x.Percent
+	}
+	return 0
+}
+
+func (x *Canary) GetSlowdownMax() float64 {
+	if x != nil {
+		return x.SlowdownMax
+	}
+	return 0
+}
+
+type StartCanaryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Model         string                 `protobuf:"bytes,1,opt,name=model,proto3" json:"model,omitempty"`
+	Version       int32                  `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Revision      uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"` // of the model as the caller saw it
+	Id            string                 `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`              // that the caller chose
+	Percent       float64                `protobuf:"fixed64,5,opt,name=percent,proto3" json:"percent,omitempty"`
+	SlowdownMax   float64                `protobuf:"fixed64,6,opt,name=slowdown_max,json=slowdownMax,proto3" json:"slowdown_max,omitempty"`
+	Anyway        bool                   `protobuf:"varint,7,opt,name=anyway,proto3" json:"anyway,omitempty"` // whatever the gate says
+	By            string                 `protobuf:"bytes,8,opt,name=by,proto3" json:"by,omitempty"`
+	Why           string                 `protobuf:"bytes,9,opt,name=why,proto3" json:"why,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartCanaryRequest) Reset() {
+	*x = StartCanaryRequest{}
+	mi := &file_skein_v1_services_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartCanaryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartCanaryRequest) ProtoMessage() {}
+
+func (x *StartCanaryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skein_v1_services_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartCanaryRequest.ProtoReflect.Descriptor instead.
+func (*StartCanaryRequest) Descriptor() ([]byte, []int) {
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *StartCanaryRequest) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
+}
+
+func (x *StartCanaryRequest) GetVersion() int32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *StartCanaryRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *StartCanaryRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *StartCanaryRequest) GetPercent() float64 {
+	if x != nil {
+		return x.Percent
+	}
+	return 0
+}
+
+func (x *StartCanaryRequest) GetSlowdownMax() float64 {
+	if x != nil {
+		return x.SlowdownMax
+	}
+	return 0
+}
+
+func (x *StartCanaryRequest) GetAnyway() bool {
+	if x != nil {
+		return x.Anyway
+	}
+	return false
+}
+
+func (x *StartCanaryRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *StartCanaryRequest) GetWhy() string {
+	if x != nil {
+		return x.Why
+	}
+	return ""
+}
+
+type StartCanaryResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartCanaryResponse) Reset() {
+	*x = StartCanaryResponse{}
+	mi := &file_skein_v1_services_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartCanaryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartCanaryResponse) ProtoMessage() {}
+
+func (x *StartCanaryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skein_v1_services_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartCanaryResponse.ProtoReflect.Descriptor instead.
+func (*StartCanaryResponse) Descriptor() ([]byte, []int) {
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{8}
+}
+
+type EndCanaryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Model         string                 `protobuf:"bytes,1,opt,name=model,proto3" json:"model,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	By            string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
+	Why           string                 `protobuf:"bytes,4,opt,name=why,proto3" json:"why,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndCanaryRequest) Reset() {
+	*x = EndCanaryRequest{}
+	mi := &file_skein_v1_services_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndCanaryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndCanaryRequest) ProtoMessage() {}
+
+func (x *EndCanaryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skein_v1_services_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndCanaryRequest.ProtoReflect.Descriptor instead.
+func (*EndCanaryRequest) Descriptor() ([]byte, []int) {
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *EndCanaryRequest) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
+}
+
+func (x *EndCanaryRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *EndCanaryRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *EndCanaryRequest) GetWhy() string {
+	if x != nil {
+		return x.Why
+	}
+	return ""
+}
+
+type EndCanaryResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndCanaryResponse) Reset() {
+	*x = EndCanaryResponse{}
+	mi := &file_skein_v1_services_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndCanaryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndCanaryResponse) ProtoMessage() {}
+
+func (x *EndCanaryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skein_v1_services_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndCanaryResponse.ProtoReflect.Descriptor instead.
+func (*EndCanaryResponse) Descriptor() ([]byte, []int) {
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{10}
+}
+
 type DeployRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Spec          *ServiceSpec           `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
@@ -622,7 +947,7 @@ type DeployRequest struct {
 
 func (x *DeployRequest) Reset() {
 	*x = DeployRequest{}
-	mi := &file_skein_v1_services_proto_msgTypes[6]
+	mi := &file_skein_v1_services_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -634,7 +959,7 @@ func (x *DeployRequest) String() string {
 func (*DeployRequest) ProtoMessage() {}
 
 func (x *DeployRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skein_v1_services_proto_msgTypes[6]
+	mi := &file_skein_v1_services_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -647,7 +972,7 @@ func (x *DeployRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeployRequest.ProtoReflect.Descriptor instead.
 func (*DeployRequest) Descriptor() ([]byte, []int) {
-	return file_skein_v1_services_proto_rawDescGZIP(), []int{6}
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeployRequest) GetSpec() *ServiceSpec {
@@ -665,7 +990,7 @@ type DeployResponse struct {
 
 func (x *DeployResponse) Reset() {
 	*x = DeployResponse{}
-	mi := &file_skein_v1_services_proto_msgTypes[7]
+	mi := &file_skein_v1_services_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -677,7 +1002,7 @@ func (x *DeployResponse) String() string {
 func (*DeployResponse) ProtoMessage() {}
 
 func (x *DeployResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skein_v1_services_proto_msgTypes[7]
+	mi := &file_skein_v1_services_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -690,7 +1015,7 @@ func (x *DeployResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeployResponse.ProtoReflect.Descriptor instead.
 func (*DeployResponse) Descriptor() ([]byte, []int) {
-	return file_skein_v1_services_proto_rawDescGZIP(), []int{7}
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{12}
 }
 
 type ScaleServiceRequest struct {
@@ -703,7 +1028,7 @@ type ScaleServiceRequest struct {
 
 func (x *ScaleServiceRequest) Reset() {
 	*x = ScaleServiceRequest{}
-	mi := &file_skein_v1_services_proto_msgTypes[8]
+	mi := &file_skein_v1_services_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -715,7 +1040,7 @@ func (x *ScaleServiceRequest) String() string {
 func (*ScaleServiceRequest) ProtoMessage() {}
 
 func (x *ScaleServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skein_v1_services_proto_msgTypes[8]
+	mi := &file_skein_v1_services_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -728,7 +1053,7 @@ func (x *ScaleServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleServiceRequest.ProtoReflect.Descriptor instead.
 func (*ScaleServiceRequest) Descriptor() ([]byte, []int) {
-	return file_skein_v1_services_proto_rawDescGZIP(), []int{8}
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ScaleServiceRequest) GetService() string {
@@ -753,7 +1078,7 @@ type ScaleServiceResponse struct {
 
 func (x *ScaleServiceResponse) Reset() {
 	*x = ScaleServiceResponse{}
-	mi := &file_skein_v1_services_proto_msgTypes[9]
+	mi := &file_skein_v1_services_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -765,7 +1090,7 @@ func (x *ScaleServiceResponse) String() string {
 func (*ScaleServiceResponse) ProtoMessage() {}
 
 func (x *ScaleServiceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skein_v1_services_proto_msgTypes[9]
+	mi := &file_skein_v1_services_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -778,7 +1103,7 @@ func (x *ScaleServiceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleServiceResponse.ProtoReflect.Descriptor instead.
 func (*ScaleServiceResponse) Descriptor() ([]byte, []int) {
-	return file_skein_v1_services_proto_rawDescGZIP(), []int{9}
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{14}
 }
 
 type RemoveServiceRequest struct {
@@ -790,7 +1115,7 @@ type RemoveServiceRequest struct {
 
 func (x *RemoveServiceRequest) Reset() {
 	*x = RemoveServiceRequest{}
-	mi := &file_skein_v1_services_proto_msgTypes[10]
+	mi := &file_skein_v1_services_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +1127,7 @@ func (x *RemoveServiceRequest) String() string {
 func (*RemoveServiceRequest) ProtoMessage() {}
 
 func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skein_v1_services_proto_msgTypes[10]
+	mi := &file_skein_v1_services_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +1140,7 @@ func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServiceRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServiceRequest) Descriptor() ([]byte, []int) {
-	return file_skein_v1_services_proto_rawDescGZIP(), []int{10}
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveServiceRequest) GetService() string {
@@ -833,7 +1158,7 @@ type RemoveServiceResponse struct {
 
 func (x *RemoveServiceResponse) Reset() {
 	*x = RemoveServiceResponse{}
-	mi := &file_skein_v1_services_proto_msgTypes[11]
+	mi := &file_skein_v1_services_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -845,7 +1170,7 @@ func (x *RemoveServiceResponse) String() string {
 func (*RemoveServiceResponse) ProtoMessage() {}
 
 func (x *RemoveServiceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skein_v1_services_proto_msgTypes[11]
+	mi := &file_skein_v1_services_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -858,7 +1183,7 @@ func (x *RemoveServiceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServiceResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServiceResponse) Descriptor() ([]byte, []int) {
-	return file_skein_v1_services_proto_rawDescGZIP(), []int{11}
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{16}
 }
 
 type GetServiceRequest struct {
@@ -870,7 +1195,7 @@ type GetServiceRequest struct {
 
 func (x *GetServiceRequest) Reset() {
 	*x = GetServiceRequest{}
-	mi := &file_skein_v1_services_proto_msgTypes[12]
+	mi := &file_skein_v1_services_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +1207,7 @@ func (x *GetServiceRequest) String() string {
 func (*GetServiceRequest) ProtoMessage() {}
 
 func (x *GetServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skein_v1_services_proto_msgTypes[12]
+	mi := &file_skein_v1_services_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +1220,7 @@ func (x *GetServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServiceRequest.ProtoReflect.Descriptor instead.
 func (*GetServiceRequest) Descriptor() ([]byte, []int) {
-	return file_skein_v1_services_proto_rawDescGZIP(), []int{12}
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetServiceRequest) GetService() string {
@@ -914,7 +1239,7 @@ type GetServiceResponse struct {
 
 func (x *GetServiceResponse) Reset() {
 	*x = GetServiceResponse{}
-	mi := &file_skein_v1_services_proto_msgTypes[13]
+	mi := &file_skein_v1_services_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -926,7 +1251,7 @@ func (x *GetServiceResponse) String() string {
 func (*GetServiceResponse) ProtoMessage() {}
 
 func (x *GetServiceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skein_v1_services_proto_msgTypes[13]
+	mi := &file_skein_v1_services_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -939,7 +1264,7 @@ func (x *GetServiceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServiceResponse.ProtoReflect.Descriptor instead.
 func (*GetServiceResponse) Descriptor() ([]byte, []int) {
-	return file_skein_v1_services_proto_rawDescGZIP(), []int{13}
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetServiceResponse) GetService() *Service {
@@ -957,7 +1282,7 @@ type ListServicesRequest struct {
 
 func (x *ListServicesRequest) Reset() {
 	*x = ListServicesRequest{}
-	mi := &file_skein_v1_services_proto_msgTypes[14]
+	mi := &file_skein_v1_services_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1294,7 @@ func (x *ListServicesRequest) String() string {
 func (*ListServicesRequest) ProtoMessage() {}
 
 func (x *ListServicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skein_v1_services_proto_msgTypes[14]
+	mi := &file_skein_v1_services_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1307,7 @@ func (x *ListServicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListServicesRequest.ProtoReflect.Descriptor instead.
 func (*ListServicesRequest) Descriptor() ([]byte, []int) {
-	return file_skein_v1_services_proto_rawDescGZIP(), []int{14}
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{19}
 }
 
 type ListServicesResponse struct {
@@ -994,7 +1319,7 @@ type ListServicesResponse struct {
 
 func (x *ListServicesResponse) Reset() {
 	*x = ListServicesResponse{}
-	mi := &file_skein_v1_services_proto_msgTypes[15]
+	mi := &file_skein_v1_services_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1006,7 +1331,7 @@ func (x *ListServicesResponse) String() string {
 func (*ListServicesResponse) ProtoMessage() {}
 
 func (x *ListServicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skein_v1_services_proto_msgTypes[15]
+	mi := &file_skein_v1_services_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1019,7 +1344,7 @@ func (x *ListServicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListServicesResponse.ProtoReflect.Descriptor instead.
 func (*ListServicesResponse) Descriptor() ([]byte, []int) {
-	return file_skein_v1_services_proto_rawDescGZIP(), []int{15}
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListServicesResponse) GetServices() []*Service {
@@ -1037,7 +1362,7 @@ type WatchEndpointsRequest struct {
 
 func (x *WatchEndpointsRequest) Reset() {
 	*x = WatchEndpointsRequest{}
-	mi := &file_skein_v1_services_proto_msgTypes[16]
+	mi := &file_skein_v1_services_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1049,7 +1374,7 @@ func (x *WatchEndpointsRequest) String() string {
 func (*WatchEndpointsRequest) ProtoMessage() {}
 
 func (x *WatchEndpointsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skein_v1_services_proto_msgTypes[16]
+	mi := &file_skein_v1_services_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1062,7 +1387,7 @@ func (x *WatchEndpointsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEndpointsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEndpointsRequest) Descriptor() ([]byte, []int) {
-	return file_skein_v1_services_proto_rawDescGZIP(), []int{16}
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{21}
 }
 
 type WatchEndpointsResponse struct {
@@ -1074,7 +1399,7 @@ type WatchEndpointsResponse struct {
 
 func (x *WatchEndpointsResponse) Reset() {
 	*x = WatchEndpointsResponse{}
-	mi := &file_skein_v1_services_proto_msgTypes[17]
+	mi := &file_skein_v1_services_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1086,7 +1411,7 @@ func (x *WatchEndpointsResponse) String() string {
 func (*WatchEndpointsResponse) ProtoMessage() {}
 
 func (x *WatchEndpointsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skein_v1_services_proto_msgTypes[17]
+	mi := &file_skein_v1_services_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1099,7 +1424,7 @@ func (x *WatchEndpointsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEndpointsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEndpointsResponse) Descriptor() ([]byte, []int) {
-	return file_skein_v1_services_proto_rawDescGZIP(), []int{17}
+	return file_skein_v1_services_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WatchEndpointsResponse) GetServices() []*Service {
@@ -1157,7 +1482,7 @@ const file_skein_v1_services_proto_rawDesc = "" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12/\n" +
 	"\x06status\x18\x04 \x01(\v2\x17.skein.v1.ReplicaStatusR\x06status\x12\x19\n" +
 	"\bin_touch\x18\x05 \x01(\bR\ainTouch\x12\x1a\n" +
-	"\boutdated\x18\x06 \x01(\bR\boutdated\"\x8c\x02\n" +
+	"\boutdated\x18\x06 \x01(\bR\boutdated\"\xb6\x02\n" +
 	"\aService\x12)\n" +
 	"\x04spec\x18\x01 \x01(\v2\x15.skein.v1.ServiceSpecR\x04spec\x12-\n" +
 	"\breplicas\x18\x02 \x03(\v2\x11.skein.v1.ReplicaR\breplicas\x123\n" +
@@ -1165,7 +1490,30 @@ const file_skein_v1_services_proto_rawDesc = "" +
 	"\x06in_use\x18\x04 \x01(\tR\x05inUse\x12\x18\n" +
 	"\awaiting\x18\x05 \x01(\tR\awaiting\x12\x18\n" +
 	"\aremoved\x18\x06 \x01(\bR\aremoved\x12'\n" +
-	"\x06events\x18\a \x03(\v2\x0f.skein.v1.EventR\x06events\":\n" +
+	"\x06events\x18\a \x03(\v2\x0f.skein.v1.EventR\x06events\x12(\n" +
+	"\x06canary\x18\x14 \x01(\v2\x10.skein.v1.CanaryR\x06canary\"o\n" +
+	"\x06Canary\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\tR\aversion\x12\x18\n" +
+	"\apercent\x18\x03 \x01(\x01R\apercent\x12!\n" +
+	"\fslowdown_max\x18\x04 \x01(\x01R\vslowdownMax\"\xe7\x01\n" +
+	"\x12StartCanaryRequest\x12\x14\n" +
+	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x05R\aversion\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x0e\n" +
+	"\x02id\x18\x04 \x01(\tR\x02id\x12\x18\n" +
+	"\apercent\x18\x05 \x01(\x01R\apercent\x12!\n" +
+	"\fslowdown_max\x18\x06 \x01(\x01R\vslowdownMax\x12\x16\n" +
+	"\x06anyway\x18\a \x01(\bR\x06anyway\x12\x0e\n" +
+	"\x02by\x18\b \x01(\tR\x02by\x12\x10\n" +
+	"\x03why\x18\t \x01(\tR\x03why\"\x15\n" +
+	"\x13StartCanaryResponse\"Z\n" +
+	"\x10EndCanaryRequest\x12\x14\n" +
+	"\x05model\x18\x01 \x01(\tR\x05model\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x0e\n" +
+	"\x02by\x18\x03 \x01(\tR\x02by\x12\x10\n" +
+	"\x03why\x18\x04 \x01(\tR\x03why\"\x13\n" +
+	"\x11EndCanaryResponse\":\n" +
 	"\rDeployRequest\x12)\n" +
 	"\x04spec\x18\x01 \x01(\v2\x15.skein.v1.ServiceSpecR\x04spec\"\x10\n" +
 	"\x0eDeployResponse\"K\n" +
@@ -1185,7 +1533,7 @@ const file_skein_v1_services_proto_rawDesc = "" +
 	"\bservices\x18\x01 \x03(\v2\x11.skein.v1.ServiceR\bservices\"\x17\n" +
 	"\x15WatchEndpointsRequest\"G\n" +
 	"\x16WatchEndpointsResponse\x12-\n" +
-	"\bservices\x18\x01 \x03(\v2\x11.skein.v1.ServiceR\bservices2\xd7\x03\n" +
+	"\bservices\x18\x01 \x03(\v2\x11.skein.v1.ServiceR\bservices2\xe9\x04\n" +
 	"\bServices\x12;\n" +
 	"\x06Deploy\x12\x17.skein.v1.DeployRequest\x1a\x18.skein.v1.DeployResponse\x12M\n" +
 	"\fScaleService\x12\x1d.skein.v1.ScaleServiceRequest\x1a\x1e.skein.v1.ScaleServiceResponse\x12P\n" +
@@ -1193,7 +1541,9 @@ const file_skein_v1_services_proto_rawDesc = "" +
 	"\n" +
 	"GetService\x12\x1b.skein.v1.GetServiceRequest\x1a\x1c.skein.v1.GetServiceResponse\x12M\n" +
 	"\fListServices\x12\x1d.skein.v1.ListServicesRequest\x1a\x1e.skein.v1.ListServicesResponse\x12U\n" +
-	"\x0eWatchEndpoints\x12\x1f.skein.v1.WatchEndpointsRequest\x1a .skein.v1.WatchEndpointsResponse0\x01B2Z0github.com/skein-ml/skein/proto/skein/v1;skeinv1b\x06proto3"
+	"\x0eWatchEndpoints\x12\x1f.skein.v1.WatchEndpointsRequest\x1a .skein.v1.WatchEndpointsResponse0\x01\x12J\n" +
+	"\vStartCanary\x12\x1c.skein.v1.StartCanaryRequest\x1a\x1d.skein.v1.StartCanaryResponse\x12D\n" +
+	"\tEndCanary\x12\x1a.skein.v1.EndCanaryRequest\x1a\x1b.skein.v1.EndCanaryResponseB2Z0github.com/skein-ml/skein/proto/skein/v1;skeinv1b\x06proto3"
 
 var (
 	file_skein_v1_services_proto_rawDescOnce sync.Once
@@ -1208,7 +1558,7 @@ func file_skein_v1_services_proto_rawDescGZIP() []byte {
 }
 
 var file_skein_v1_services_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skein_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_skein_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_skein_v1_services_proto_goTypes = []any{
 	(ReplicaStatus_State)(0),       // 0: skein.v1.ReplicaStatus.State
 	(*ServiceSpec)(nil),            // 1: skein.v1.ServiceSpec
@@ -1217,19 +1567,24 @@ var file_skein_v1_services_proto_goTypes = []any{
 	(*ReplicaStatus)(nil),          // 4: skein.v1.ReplicaStatus
 	(*Replica)(nil),                // 5: skein.v1.Replica
 	(*Service)(nil),                // 6: skein.v1.Service
-	(*DeployRequest)(nil),          // 7: skein.v1.DeployRequest
-	(*DeployResponse)(nil),         // 8: skein.v1.DeployResponse
-	(*ScaleServiceRequest)(nil),    // 9: skein.v1.ScaleServiceRequest
-	(*ScaleServiceResponse)(nil),   // 10: skein.v1.ScaleServiceResponse
-	(*RemoveServiceRequest)(nil),   // 11: skein.v1.RemoveServiceRequest
-	(*RemoveServiceResponse)(nil),  // 12: skein.v1.RemoveServiceResponse
-	(*GetServiceRequest)(nil),      // 13: skein.v1.GetServiceRequest
-	(*GetServiceResponse)(nil),     // 14: skein.v1.GetServiceResponse
-	(*ListServicesRequest)(nil),    // 15: skein.v1.ListServicesRequest
-	(*ListServicesResponse)(nil),   // 16: skein.v1.ListServicesResponse
-	(*WatchEndpointsRequest)(nil),  // 17: skein.v1.WatchEndpointsRequest
-	(*WatchEndpointsResponse)(nil), // 18: skein.v1.WatchEndpointsResponse
-	(*Event)(nil),                  // 19: skein.v1.Event
+	(*Canary)(nil),                 // 7: skein.v1.Canary
+	(*StartCanaryRequest)(nil),     // 8: skein.v1.StartCanaryRequest
+	(*StartCanaryResponse)(nil),    // 9: skein.v1.StartCanaryResponse
+	(*EndCanaryRequest)(nil),       // 10: skein.v1.EndCanaryRequest
+	(*EndCanaryResponse)(nil),      // 11: skein.v1.EndCanaryResponse
+	(*DeployRequest)(nil),          // 12: skein.v1.DeployRequest
+	(*DeployResponse)(nil),         // 13: skein.v1.DeployResponse
+	(*ScaleServiceRequest)(nil),    // 14: skein.v1.ScaleServiceRequest
+	(*ScaleServiceResponse)(nil),   // 15: skein.v1.ScaleServiceResponse
+	(*RemoveServiceRequest)(nil),   // 16: skein.v1.RemoveServiceRequest
+	(*RemoveServiceResponse)(nil),  // 17: skein.v1.RemoveServiceResponse
+	(*GetServiceRequest)(nil),      // 18: skein.v1.GetServiceRequest
+	(*GetServiceResponse)(nil),     // 19: skein.v1.GetServiceResponse
+	(*ListServicesRequest)(nil),    // 20: skein.v1.ListServicesRequest
+	(*ListServicesResponse)(nil),   // 21: skein.v1.ListServicesResponse
+	(*WatchEndpointsRequest)(nil),  // 22: skein.v1.WatchEndpointsRequest
+	(*WatchEndpointsResponse)(nil), // 23: skein.v1.WatchEndpointsResponse
+	(*Event)(nil),                  // 24: skein.v1.Event
 }
 var file_skein_v1_services_proto_depIdxs = []int32{
 	2,  // 0: skein.v1.ReplicaOrder.versions:type_name -> skein.v1.ServedVersion
@@ -1238,28 +1593,33 @@ var file_skein_v1_services_proto_depIdxs = []int32{
 	1,  // 3: skein.v1.Service.spec:type_name -> skein.v1.ServiceSpec
 	5,  // 4: skein.v1.Service.replicas:type_name -> skein.v1.Replica
 	2,  // 5: skein.v1.Service.versions:type_name -> skein.v1.ServedVersion
-	19, // 6: skein.v1.Service.events:type_name -> skein.v1.Event
-	1,  // 7: skein.v1.DeployRequest.spec:type_name -> skein.v1.ServiceSpec
-	6,  // 8: skein.v1.GetServiceResponse.service:type_name -> skein.v1.Service
-	6,  // 9: skein.v1.ListServicesResponse.services:type_name -> skein.v1.Service
-	6,  // 10: skein.v1.WatchEndpointsResponse.services:type_name -> skein.v1.Service
-	7,  // 11: skein.v1.Services.Deploy:input_type -> skein.v1.DeployRequest
-	9,  // 12: skein.v1.Services.ScaleService:input_type -> skein.v1.ScaleServiceRequest
-	11, // 13: skein.v1.Services.RemoveService:input_type -> skein.v1.RemoveServiceRequest
-	13, // 14: skein.v1.Services.GetService:input_type -> skein.v1.GetServiceRequest
-	15, // 15: skein.v1.Services.ListServices:input_type -> skein.v1.ListServicesRequest
-	17, // 16: skein.v1.Services.WatchEndpoints:input_type -> skein.v1.WatchEndpointsRequest
-	8,  // 17: skein.v1.Services.Deploy:output_type -> skein.v1.DeployResponse
-	10, // 18: skein.v1.Services.ScaleService:output_type -> skein.v1.ScaleServiceResponse
-	12, // 19: skein.v1.Services.RemoveService:output_type -> skein.v1.RemoveServiceResponse
-	14, // 20: skein.v1.Services.GetService:output_type -> skein.v1.GetServiceResponse
-	16, // 21: skein.v1.Services.ListServices:output_type -> skein.v1.ListServicesResponse
-	18, // 22: skein.v1.Services.WatchEndpoints:output_type -> skein.v1.WatchEndpointsResponse
-	17, // [17:23] is the sub-list for method output_type
-	11, // [11:17] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	24, // 6: skein.v1.Service.events:type_name -> skein.v1.Event
+	7,  // 7: skein.v1.Service.canary:type_name -> skein.v1.Canary
+	1,  // 8: skein.v1.DeployRequest.spec:type_name -> skein.v1.ServiceSpec
+	6,  // 9: skein.v1.GetServiceResponse.service:type_name -> skein.v1.Service
+	6,  // 10: skein.v1.ListServicesResponse.services:type_name -> skein.v1.Service
+	6,  // 11: skein.v1.WatchEndpointsResponse.services:type_name -> skein.v1.Service
+	12, // 12: skein.v1.Services.Deploy:input_type -> skein.v1.DeployRequest
+	14, // 13: skein.v1.Services.ScaleService:input_type -> skein.v1.ScaleServiceRequest
+	16, // 14: skein.v1.Services.RemoveService:input_type -> skein.v1.RemoveServiceRequest
+	18, // 15: skein.v1.Services.GetService:input_type -> skein.v1.GetServiceRequest
+	20, // 16: skein.v1.Services.ListServices:input_type -> skein.v1.ListServicesRequest
+	22, // 17: skein.v1.Services.WatchEndpoints:input_type -> skein.v1.WatchEndpointsRequest
+	8,  // 18: skein.v1.Services.StartCanary:input_type -> skein.v1.StartCanaryRequest
+	10, // 19: skein.v1.Services.EndCanary:input_type -> skein.v1.EndCanaryRequest
+	13, // 20: skein.v1.Services.Deploy:output_type -> skein.v1.DeployResponse
+	15, // 21: skein.v1.Services.ScaleService:output_type -> skein.v1.ScaleServiceResponse
+	17, // 22: skein.v1.Services.RemoveService:output_type -> skein.v1.RemoveServiceResponse
+	19, // 23: skein.v1.Services.GetService:output_type -> skein.v1.GetServiceResponse
+	21, // 24: skein.v1.Services.ListServices:output_type -> skein.v1.ListServicesResponse
+	23, // 25: skein.v1.Services.WatchEndpoints:output_type -> skein.v1.WatchEndpointsResponse
+	9,  // 26: skein.v1.Services.StartCanary:output_type -> skein.v1.StartCanaryResponse
+	11, // 27: skein.v1.Services.EndCanary:output_type -> skein.v1.EndCanaryResponse
+	20, // [20:28] is the sub-list for method output_type
+	12, // [12:20] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_skein_v1_services_proto_init() }
@@ -1274,7 +1634,7 @@ func file_skein_v1_services_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skein_v1_services_proto_rawDesc), len(file_skein_v1_services_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   18,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,6 +27,8 @@ const (
 	Services_GetService_FullMethodName     = "/skein.v1.Services/GetService"
 	Services_ListServices_FullMethodName   = "/skein.v1.Services/ListServices"
 	Services_WatchEndpoints_FullMethodName = "/skein.v1.Services/WatchEndpoints"
+	Services_StartCanary_FullMethodName    = "/skein.v1.Services/StartCanary"
+	Services_EndCanary_FullMethodName      = "/skein.v1.Services/EndCanary"
 )
 
 // ServicesClient is the client API for Services service.
@@ -48,6 +50,11 @@ type ServicesClient interface {
 	// WatchEndpoints sends all services, without events, whenever one has changed. A new leader sends its first table when it
 	// has heard or given up the worker of every replica. Whoever loses the stream keeps the last table.
 	WatchEndpoints(ctx context.Context, in *WatchEndpointsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchEndpointsResponse], error)
+	// StartCanary gives a version a share of the conversations of its model's services, in place of any other canary. The gate
+	// judges it as a promotion. It is refused while a coordinator is of a release without canaries.
+	StartCanary(ctx context.Context, in *StartCanaryRequest, opts ...grpc.CallOption) (*StartCanaryResponse, error)
+	// EndCanary returns all conversations to the version in use. It does nothing about a canary that is over.
+	EndCanary(ctx context.Context, in *EndCanaryRequest, opts ...grpc.CallOption) (*EndCanaryResponse, error)
 }
 
 type servicesClient struct {
@@ -127,6 +134,26 @@ func (c *servicesClient) WatchEndpoints(ctx context.Context, in *WatchEndpointsR
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Services_WatchEndpointsClient = grpc.ServerStreamingClient[WatchEndpointsResponse]
 
+func (c *servicesClient) StartCanary(ctx context.Context, in *StartCanaryRequest, opts ...grpc.CallOption) (*StartCanaryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StartCanaryResponse)
+	err := c.cc.Invoke(ctx, Services_StartCanary_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *servicesClient) EndCanary(ctx context.Context, in *EndCanaryRequest, opts ...grpc.CallOption) (*EndCanaryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EndCanaryResponse)
+	err := c.cc.Invoke(ctx, Services_EndCanary_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ServicesServer is the server API for Services service.
 // All implementations must embed UnimplementedServicesServer
 // for forward compatibility.
@@ -146,6 +173,11 @@ type ServicesServer interface {
 	// WatchEndpoints sends all services, without events, whenever one has changed. A new leader sends its first table when it
 	// has heard or given up the worker of every replica. Whoever loses the stream keeps the last table.
 	WatchEndpoints(*WatchEndpointsRequest, grpc.ServerStreamingServer[WatchEndpointsResponse]) error
+	// StartCanary gives a version a share of the conversations of its model's services, in place of any other canary. The gate
+	// judges it as a promotion. It is refused while a coordinator is of a release without canaries.
+	StartCanary(context.Context, *StartCanaryRequest) (*StartCanaryResponse, error)
+	// EndCanary returns all conversations to the version in use. It does nothing about a canary that is over.
+	EndCanary(context.Context, *EndCanaryRequest) (*EndCanaryResponse, error)
 	mustEmbedUnimplementedServicesServer()
 }
 
@@ -173,6 +205,12 @@ func (UnimplementedServicesServer) ListServices(context.Context, *ListServicesRe
 }
 func (UnimplementedServicesServer) WatchEndpoints(*WatchEndpointsRequest, grpc.ServerStreamingServer[WatchEndpointsResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchEndpoints not implemented")
+}
+func (UnimplementedServicesServer) StartCanary(context.Context, *StartCanaryRequest) (*StartCanaryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method StartCanary not implemented")
+}
+func (UnimplementedServicesServer) EndCanary(context.Context, *EndCanaryRequest) (*EndCanaryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EndCanary not implemented")
 }
 func (UnimplementedServicesServer) mustEmbedUnimplementedServicesServer() {}
 func (UnimplementedServicesServer) testEmbeddedByValue()                  {}
@@ -296,6 +334,42 @@ func _Services_WatchEndpoints_Handler(srv interface{}, stream grpc.ServerStream)
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Services_WatchEndpointsServer = grpc.ServerStreamingServer[WatchEndpointsResponse]
 
+func _Services_StartCanary_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StartCanaryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ServicesServer).StartCanary(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Services_StartCanary_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ServicesServer).StartCanary(ctx, req.(*StartCanaryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Services_EndCanary_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EndCanaryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ServicesServer).EndCanary(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Services_EndCanary_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ServicesServer).EndCanary(ctx, req.(*EndCanaryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Services_ServiceDesc is the grpc.ServiceDesc for Services service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -322,6 +396,14 @@ var Services_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListServices",
 			Handler:    _Services_ListServices_Handler,
+		},
+		{
+			MethodName: "StartCanary",
+			Handler:    _Services_StartCanary_Handler,
+		},
+		{
+			MethodName: "EndCanary",
+			Handler:    _Services_EndCanary_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
