@@ -322,7 +322,7 @@ type yield struct {
 }
 
 // yielding lists the replicas that have one of the workers to themselves and make way for a priority, the lowest priority first.
-// Each service keeps its most useful replica.
+// Each service keeps a replica on a worker that stays, and one that answers if it has any.
 func (d *decision) yielding(priority int, workers []*fsm.Worker) (list []yield) {
 	if len(d.services) == 0 {
 		return nil
@@ -336,13 +336,14 @@ func (d *decision) yielding(priority int, workers []*fsm.Worker) (list []yield) 
 			break
 		}
 		active := slices.DeleteFunc(slices.Clone(v.Placed), func(r fsm.Replica) bool {
-			return r.Draining || d.retired[r.Number] || !d.s.Is(r.Worker, r.Incarnation)
+			return r.Draining || d.retired[r.Number] || !d.s.Is(r.Worker, r.Incarnation) || d.s.Workers[r.Worker].Draining
 		})
-		spare := len(active) - 1
+		spare, ready := len(active)-1, d.count(active, Ready)
 		for spare > 0 && len(active) > 0 {
 			i := d.leastUseful(active)
-			if r := active[i]; !r.Shared && wanted[r.Worker] {
-				list, spare = append(list, yield{v, r}), spare-1
+			r := active[i]
+			if answers := d.seen.Replicas.Health[r.Number] == Ready; !r.Shared && wanted[r.Worker] && (!answers || ready > 1) {
+				list, spare, ready = append(list, yield{v, r}), spare-1, ready-oneIf(answers)
 			}
 			active = slices.Delete(active, i, i+1)
 		}
