@@ -84,7 +84,12 @@ func (c Config) inspect(env admit.Env, path string, later bool) (whole bool, err
 	}
 	defer files.Close()
 	bytes := 4 * files.Config().Params()
-	if c.Precision == device.BF16 {
+	switch {
+	case env.Weights == device.FormQ4:
+		bytes /= 8
+	case env.Weights == device.FormQ8:
+		bytes /= 4
+	case c.Precision == device.BF16:
 		bytes /= 2
 	}
 	if later && env.MemoryFree > 0 && bytes > env.MemoryFree {

@@ -11,6 +11,7 @@ import (
 	"math"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/skein-ml/skein/device"
 	"github.com/skein-ml/skein/eval/engine"
@@ -29,6 +30,9 @@ const (
 	prefixCacheDefault  = 512 << 20
 	versionsMax         = 32 // adapters over one base
 )
+
+// unloadPatience is how long loading waits for the memory of a version that still answers.
+const unloadPatience = 30 * time.Second
 
 // Validate names a setting that no replica can run with, in the words of `skein deploy`.
 func (r ReplicaSettings) Validate() error {
@@ -92,6 +96,8 @@ type modelReplica struct {
 	fixed  *skeinv1.ServedVersion // served whatever the leader names; nil: nothing is
 	held   map[string]heldVersion // by name
 	loaded atomic.Pointer[[]string]
+
+	unloading []<-chan struct{} // each is closed when the memory of a model is free
 }
 
 type heldVersion struct {
@@ -107,24 +113,47 @@ func (r *modelReplica) Hold(ctx context.Context, versions []*skeinv1.ServedVersi
 	if len(versions) == 0 {
 		return errors.New("its model has no version in use") // what is loaded goes on answering
 	}
-	wanted := map[string]bool{}
+	var wanted []Source
 	for _, v := range versions {
-		source := Source{Name: v.GetName(), Path: v.GetPath(), Base: v.GetBase()}
-		if wanted[source.Name] = true; r.held[source.Name].Source == source {
+		wanted = append(wanted, Source{Name: v.GetName(), Path: v.GetPath(), Base: v.GetBase()})
+	}
+	r.makeRoom(ctx, wanted)
+	for _, source := range wanted {
+		if _, held := r.held[source.Name]; held {
 			continue
 		}
-		r.drop(source.Name)
 		if failure := r.add(ctx, source); failure != nil {
 			err = errors.Join(err, fmt.Errorf("%s cannot be loaded: %w", source.Name, failure))
 		}
 	}
-	for name := range r.held {
-		if !wanted[name] {
+	r.dropBases(nil)
+	return err
+}
+
+// makeRoom unloads what is not wanted, and waits for a while until its last requests have ended and its memory is free.
+func (r *modelReplica) makeRoom(ctx context.Context, wanted []Source) {
+	for name, held := range r.held {
+		if !slices.Contains(wanted, held.Source) {
 			r.drop(name)
 		}
 	}
-	r.dropBases()
-	return err
+	r.dropBases(wanted)
+	ctx, cancel := context.WithTimeout(ctx, unloadPatience)
+	defer cancel()
+	for _, freed := range r.unloading {
+		select {
+		case <-freed:
+		case <-ctx.Done():
+		}
+	}
+	r.unloading = nil
+}
+
+// unload takes a model with an engine of its own out of use.
+func (r *modelReplica) unload(name string) {
+	if freed, err := r.swap(name, nil); err == nil { // fails only when the server has stopped
+		r.unloading = append(r.unloading, freed)
+	}
 }
 
 // add loads a version: an adapter in a folder over its shared base, if it can stand there, and anything else by itself.
@@ -168,31 +197,31 @@ func (r *modelReplica) addWhole(ctx context.Context, source Source) error {
 	return nil
 }
 
-// drop unloads a version, if it is held, when its last request has ended.
+// drop unloads a version that is held, when its last request has ended.
 func (r *modelReplica) drop(name string) {
-	held, ok := r.held[name]
-	if !ok {
-		return
-	}
+	held := r.held[name]
 	delete(r.held, name)
 	r.publish()
 	if models := r.served(); held.over != "" {
 		models[indexOf(models, held.over)].pool.remove(name)
 	} else {
-		_, _ = r.swap(name, nil) // fails only when the server has stopped
+		r.unload(name)
 	}
 	r.note("%s is unloaded", name)
 }
 
-// dropBases unloads the bases that no version is over.
-func (r *modelReplica) dropBases() {
+// dropBases unloads the bases that no version is over, or will be.
+func (r *modelReplica) dropBases(coming []Source) {
 	used := map[string]bool{}
+	for _, source := range coming {
+		used[hiddenPrefix+source.Base] = true
+	}
 	for _, held := range r.held {
 		used[held.over] = true
 	}
 	for _, m := range r.served() {
 		if m.hidden() && !used[m.Name] {
-			_, _ = r.swap(m.Name, nil) // as in drop
+			r.unload(m.Name)
 		}
 	}
 }

@@ -6,13 +6,59 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/skein-ml/skein/device"
+	"github.com/skein-ml/skein/model/weights"
 	skeinv1 "github.com/skein-ml/skein/proto/skein/v1"
 	"github.com/skein-ml/skein/worker/admit"
 	"github.com/skein-ml/skein/worker/replica"
 	"github.com/skein-ml/skein/worker/workertest"
 )
+
+// A promotion needs memory for two versions, not three; quantized weights need less than those of the files.
+func TestAReplicaNeedsNoMoreMemoryThanItsVersions(t *testing.T) {
+	j := workertest.New(t)
+	files, err := weights.Open(j.Path("model"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer files.Close()
+	size := 2 * files.Config().Params()
+	for settings, memory := range map[string]int64{`{}`: 2 * size, `{"weights":"q4"}`: size + size/2} {
+		var open atomic.Int64
+		kind := Replicas(func(string) (admit.Env, error) {
+			env, err := oneThread()
+			env.Device, env.MemoryFree = countedDevice{env.Device, &open}, max(1, memory-size*open.Load())
+			open.Add(1)
+			return env, err
+		})
+		r, err := kind(t.Context(), replica.Config{Order: &skeinv1.ReplicaOrder{Settings: []byte(settings)}, Log: slog.New(slog.DiscardHandler)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, names := range [][2]string{{"s@2", "s@1"}, {"s@3", "s@2"}} {
+			if err := r.Hold(t.Context(), []*skeinv1.ServedVersion{{Name: names[0], Path: j.Path("model")}, {Name: names[1], Path: j.Path("model")}}); err != nil {
+				t.Errorf("%s, %v: %v", settings, names, err)
+			}
+		}
+		if err := r.Close(); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// countedDevice leaves a count when it is closed.
+type countedDevice struct {
+	device.Device
+	open *atomic.Int64
+}
+
+func (d countedDevice) Close() error {
+	d.open.Add(-1)
+	return d.Device.Close()
+}
 
 func TestAReplicaHoldsTheVersionsThatAreNamedOverOneBase(t *testing.T) {
 	j := workertest.New(t)
