@@ -26,7 +26,8 @@ type deployConfig struct {
 	spec            *skeinv1.ServiceSpec
 	settings        serve.ReplicaSettings
 	memory, kvCache string
-	keepReplicas    bool // --replicas is left out
+	word            string // MODEL, if it may name a model of the registry
+	keepReplicas    bool   // --replicas is left out
 	wait            time.Duration
 	output          string
 }
@@ -80,7 +81,7 @@ func deployWaitFlag(c *cobra.Command, wait *time.Duration) {
 }
 
 // complete checks the command line, and makes the service's spec of it.
-func (c *deployConfig) complete(model string) (err error) {
+func (c *deployConfig) complete(model string) error {
 	var memory, kv jobspec.ByteSize
 	if err := memory.UnmarshalText([]byte(c.memory)); err != nil || memory < 0 {
 		return usageError{fmt.Errorf("--memory is %q; give a size such as 16GiB, or 0 for any", c.memory)}
@@ -102,11 +103,7 @@ func (c *deployConfig) complete(model string) (err error) {
 	if err := s.Validate(); err != nil {
 		return usageError{err}
 	}
-	if err := c.source(model); err != nil {
-		return err
-	}
-	c.spec.Settings, err = json.Marshal(s)
-	return err
+	return c.source(model)
 }
 
 // source reads MODEL. A word that is no path is a model of the registry.
@@ -115,9 +112,10 @@ func (c *deployConfig) source(model string) error {
 	if err != nil {
 		return err
 	}
-	if !there && !strings.ContainsAny(model, "=/:") {
-		c.spec.Name, c.spec.Model = model, model
-		return nil
+	if !strings.ContainsAny(model, "=/:") {
+		if c.word = model; !there {
+			return c.fromRegistry()
+		}
 	}
 	name, path, err := named(model)
 	if err != nil {
@@ -137,6 +135,15 @@ func (c *deployConfig) source(model string) error {
 	return err
 }
 
+// fromRegistry makes the service one that follows the registry's model.
+func (c *deployConfig) fromRegistry() error {
+	if c.settings.Base != "" {
+		return usageError{fmt.Errorf("--base is for a path, and %s stands for a model of the registry, whose versions name their bases", c.word)}
+	}
+	c.spec.Name, c.spec.Model, c.settings.Path = c.word, c.word, ""
+	return nil
+}
+
 // workersPath is a model's path as workers get it.
 func workersPath(path string) (string, error) {
 	if path == "" || ofHub(path) || hub.Named(path) || vfs.Scheme(path) != "" {
@@ -146,7 +153,18 @@ func workersPath(path string) (string, error) {
 }
 
 func runDeploy(ctx context.Context, std streams, cfg deployConfig) error {
-	return cfg.cluster.with(ctx, std, func(ctx context.Context, c *client.Client) error {
+	return cfg.cluster.with(ctx, std, func(ctx context.Context, c *client.Client) (err error) {
+		if cfg.word != "" && cfg.spec.GetModel() == "" { // the registry comes before a folder of the same name, which a job may have exported
+			if _, err = c.Model(ctx, cfg.word, 0); err == nil {
+				err = cfg.fromRegistry()
+			}
+			if err != nil && !client.NotFound(err) {
+				return err
+			}
+		}
+		if cfg.spec.Settings, err = json.Marshal(cfg.settings); err != nil {
+			return err
+		}
 		if cfg.keepReplicas {
 			if old, err := c.Service(ctx, cfg.spec.GetName()); err == nil && !old.GetRemoved() {
 				cfg.spec.Replicas = old.GetSpec().GetReplicas()

@@ -36,7 +36,9 @@ func TestVersionsArePromotedServedAndRolledBack(t *testing.T) {
 	r.says(exitOK, "tiny@2", "models", "add", "tiny", "./lora")
 	r.says(1, "no earlier version", "rollback", "tiny")
 	r.must("promote", "tiny@1")
-	r.must("deploy", "tiny")
+	workertest.CopyFolder(t, j.Path("model"), j.Path("tiny")) // as a job of that name exports it: the name is still the registry's
+	r.says(exitUsage, "--base is for a path", "deploy", "tiny", "--base", "./base")
+	r.says(exitOK, "tiny@1", "deploy", "tiny")
 	r.says(1, "not comparable with tiny@1", "promote", "tiny@2")
 	r.must("models", "eval", "tiny@2", "heldout.jsonl", "--answers", "4", "--max-new-tokens", "4")
 	r.move("base", "away")
