@@ -255,7 +255,7 @@ func TestACanaryThatFailsIsReturnedAndTheServiceSaysWhy(t *testing.T) {
 		t.Errorf("a canary that cannot be loaded: status %d, %q", status, errs)
 	}
 	r.must("promote", "tiny@2", "--canary", "10%")
-	if out := r.must("deploy", "describe", "tiny") + r.must("rollback", "tiny"); !strings.Contains(out, "tiny@2, 10% of") || !strings.Contains(out, "tiny@1 stays in use") {
+	if out := r.must("deploy", "describe", "tiny") + r.must("rollback", "tiny", "--from", "2"); !strings.Contains(out, "tiny@2, 10% of") || !strings.Contains(out, "tiny@1 stays in use") {
 		t.Errorf("a canary, and its end by hand: %s", out)
 	}
 

@@ -64,7 +64,8 @@ func newRollback(std streams) *cobra.Command {
 		Short: "Go back to the version that was in use before",
 		Long: `Undo the last promotion, without the gate. Replicas still have that version loaded, so it
 answers at once. Another rollback undoes the promotion before. While the model has a
-canary, a rollback without --from ends that alone.`,
+canary, a rollback ends that alone, unless --from names the version in use. With --from
+and the canary's number, nothing changes if the canary has already ended.`,
 		Example: `  skein rollback pronounce --why "answers in the wrong language"`,
 		Args:    args("NAME"),
 	}
@@ -78,10 +79,10 @@ func (p *promoteConfig) run(ctx context.Context, std streams, c *client.Client, 
 	switch {
 	case r.GetRollback() && v != nil:
 		return usageError{fmt.Errorf("a rollback takes no version: `skein rollback %s`, or `skein promote %s`", m.Name, m.Title(v.Number))}
+	case r.GetRollback() && m.RunningCanary() != nil && (p.from == 0 || p.from == m.RunningCanary().Version):
+		return p.endCanary(ctx, std, c, m)
 	case p.from != 0 && p.from != m.InUse:
 		return fmt.Errorf("%s is not in use, so nothing was changed; see `skein models show %s`", m.Title(p.from), m.Name)
-	case r.GetRollback() && p.from == 0 && m.RunningCanary() != nil:
-		return p.endCanary(ctx, std, c, m)
 	case r.GetRollback():
 		v = m.Version(m.RollbackTarget())
 	case v.Number == m.InUse && p.canary.ID == "":
