@@ -128,7 +128,7 @@ func TestTheWayFromAnOpenAIFineTuneWorksAsItIsWritten(t *testing.T) {
 		}
 	}
 	address := freeAddresses(t, 1)[0]
-	script = strings.NewReplacer("https://api.openai.com", mock.URL, "127.0.0.1:8000", address, "eval compare", "eval compare --skills 0 --examples 0").Replace(script + comparison)
+	script = strings.NewReplacer("https://api.openai.com", mock.URL, "127.0.0.1:8000", address, "eval compare", "eval compare --examples 0").Replace(script + comparison)
 	if regexp.MustCompile(`://[^1$]`).MatchString(script) {
 		t.Fatalf("it would ask another machine: %s", script)
 	}
