@@ -62,9 +62,10 @@ func who(way string) (id, address string) {
 	return way[:max(at, 0)], way[at+1:]
 }
 
-// AppendEntriesPipeline implements raft.Transport.
-func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	return t.NetworkTransport.AppendEntriesPipeline(id, t.way(id, target))
+// AppendEntriesPipeline implements raft.Transport, and declines; entries are still sent in batches. The library's pipeline deadlocks
+// when a follower fails a request while two more are sent: that follower gets no more entries, and the leader cannot be closed.
+func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
 // AppendEntries implements raft.Transport.
