@@ -285,14 +285,14 @@ questions, metric and --max-new-tokens.`,
 				if err != nil {
 					return err
 				}
-				text := ""
+				var text strings.Builder
 				for _, e := range list {
 					if err := c.Evaluate(ctx, m.Name, v.Number, e); err != nil {
 						return err
 					}
-					text += fmt.Sprintf("%s  %s\n", m.Title(v.Number), e)
+					fmt.Fprintf(&text, "%s  %s\n", m.Title(v.Number), e)
 				}
-				return std.report(f.output, list, text)
+				return std.report(f.output, list, text.String())
 			})
 		},
 	}
